@@ -20,16 +20,20 @@ PLANTED  ?=
 IMAGE    ?= keyquorum$(if $(PLANTED),-planted)
 COMPOSE  ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 
-# What has to build for wasip1 too, which keeps what only a real operating system has out of it: docs/ARCHITECTURE.md.
+# What has to build for wasip1 too, which keeps what only a real operating system has out of it.
 WASI_PKGS := ./fsm/... ./node/... ./rpc/... ./client/...
 # Where generated code is, and nothing else.
 GENERATED := rpc/gen fsm/testdata/log.binpb
-BASELINE  := test/compat/api.binpb
+# The released commit that `make compat` compares with, and where it is checked out.
+RELEASED  ?= 69070c3
+OLD       := $(CURDIR)/bin/_released/$(RELEASED)
+MODULE    := github.com/keyquorum/keyquorum
 
 # One folder of tools for each set of pins and each version of Go: changing either builds them anew, switching back
 # finds the old ones.
 TOOLS_KEY := $(shell { $(GO) env GOVERSION; cat internal/tools/go.mod internal/tools/go.sum; } | sha256sum | cut -c1-12)
 TOOLS     := $(CURDIR)/bin/tools/$(TOOLS_KEY)
+APIDIFF   := $(TOOLS)/apidiff
 BUF       := $(TOOLS)/buf
 GOLANGCI  := $(TOOLS)/golangci-lint
 PLUGINS   := $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-connect-go
@@ -200,8 +204,9 @@ fmt-check: $(GOLANGCI) $(BUF) ## Fail if something is not formatted
 	$(BUF) format --diff --exit-code
 
 .PHONY: vet
-vet: ## Run go vet
-	$(GO) vet ./...
+vet: ## Compile all packages, and run go vet on them and their tests
+	$(GO) build ./...
+	$(GO) vet -tags compat,compose ./...
 
 .PHONY: lint
 lint: $(GOLANGCI) ## Run the linters of .golangci.yml
@@ -248,22 +253,39 @@ generate-check: $(BUF) $(PLUGINS) ## Fail if the generated code is not current
 proto-lint: $(BUF) ## Lint the protos
 	$(BUF) lint
 
-.PHONY: proto-breaking
-proto-breaking: $(BUF) ## Fail if the protos break readers of the checked-in baseline
-	$(BUF) breaking --against $(BASELINE)
+##@ Compatibility with RELEASED; needs the git history
 
-.PHONY: proto-baseline
-proto-baseline: $(BUF) ## Make the protos as they are the baseline: a decision, so say why in the commit
-	$(BUF) build --exclude-source-info --output $(BASELINE)
+$(OLD)/bin/keyquorum:
+	mkdir -p $(OLD)
+	git archive $(RELEASED) | tar -x -C $(OLD)
+	$(MAKE) --no-print-directory -C $(OLD) build VERSION=$(RELEASED)
+
+.PHONY: compat
+compat: api-breaking proto-breaking build ## Fail if a released Go name, proto field, flag, variable or metric is gone
+	$(GO) test -tags compat -count 1 -v ./test/compat -released $(OLD)
+
+# apidiff exits with 0 whatever it finds. The variables are those of `make build`, to share its compiled packages.
+apidiff = CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' $(APIDIFF) -m
+
+.PHONY: api-breaking
+api-breaking: $(APIDIFF) $(OLD)/bin/keyquorum ## Fail if the exported Go API has an incompatible change
+	cd $(OLD) && $(apidiff) -w bin/api $(MODULE)
+	@broken=$$($(apidiff) -incompatible $(OLD)/bin/api $(MODULE)); echo "$${broken:-The Go API is compatible.}"; [[ -z $$broken ]]
+
+.PHONY: proto-breaking
+proto-breaking: $(BUF) $(OLD)/bin/keyquorum ## Fail if the protos have an incompatible change
+	$(BUF) breaking --against $(OLD)
 
 ##@ Tools
 
 .PHONY: tools
-tools: $(BUF) $(PLUGINS) $(GOLANGCI) ## Build the pinned tools
+tools: $(APIDIFF) $(BUF) $(PLUGINS) $(GOLANGCI) ## Build the pinned tools
 
 # $(call tool,PACKAGE) builds one tool of internal/tools into $(TOOLS). The tools' own module decides its version.
 tool = cd internal/tools && GOWORK=off $(GO) build -o $@ $(1)
 
+$(APIDIFF):
+	$(call tool,golang.org/x/exp/cmd/apidiff)
 $(BUF):
 	$(call tool,github.com/bufbuild/buf/cmd/buf)
 $(TOOLS)/protoc-gen-go:

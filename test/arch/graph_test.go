@@ -20,6 +20,8 @@ const module = "github.com/keyquorum/keyquorum"
 // pkg is a package as reported by `go list`, without the imports of its tests, which are not restricted.
 type pkg struct {
 	ImportPath string
+	Name       string
+	GoFiles    []string // without tests
 	Imports    []string // direct
 	Deps       []string // transitive
 }
@@ -55,7 +57,7 @@ func packages(t *testing.T) []pkg {
 	if err := filepath.WalkDir(dir, noteFolder); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-json=ImportPath,Imports,Deps", "./...")
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-json=ImportPath,Name,GoFiles,Imports,Deps", "./...")
 	cmd.Dir = dir
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
