@@ -111,7 +111,7 @@ compose-test: ## Test docker-compose.yml with real containers; needs docker
 	COMPOSE='$(COMPOSE)' KEYQUORUM_IMAGE=keyquorum-test $(GO) test -tags compose -count 1 -v -timeout 15m ./test/compose
 
 .PHONY: chaos-files
-chaos-files: ## Build the program that runs chaos tests, for its image
+chaos-files: image-files ## Build the program that runs chaos tests, for its image
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/image/chaos ./test/chaos
 
 .PHONY: chaos-image

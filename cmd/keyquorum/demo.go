@@ -18,9 +18,9 @@ import (
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/conns"
-	"github.com/keyquorum/keyquorum/internal/member"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/timing"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -36,7 +36,7 @@ type demoCommand struct {
 }
 
 type demoNode struct {
-	*member.Member
+	*server.Server
 	client *rpcclient.Client
 	conns  conns.Set
 	// end stops the node, and returns the same error each time.
@@ -97,8 +97,8 @@ func (d *demoCommand) launch(name string) (*demoNode, error) {
 		seeds = append(seeds, other.GossipAddress)
 	}
 	var err error
-	n.Member, err = member.Open(member.Config{
-		Settings: member.Settings{
+	n.Server, err = server.Open(server.Config{
+		Settings: server.Settings{
 			DataDir: filepath.Join(d.dir, name), Listen: "127.0.0.1:0", RaftListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0",
 			Join: seeds, Settings: node.Settings{Name: name},
 		},

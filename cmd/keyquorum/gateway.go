@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
-	"github.com/keyquorum/keyquorum/internal/gateway"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 

@@ -12,17 +12,17 @@ import (
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	"github.com/keyquorum/keyquorum/internal/member"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/timing"
 )
 
-// serveCommand runs one member of a cluster. It never founds one. Most of its flags are the fields of member.Settings and node.Settings.
+// serveCommand runs one member of a cluster. It never founds one. Most of its flags are the fields of server.Settings and node.Settings.
 type serveCommand struct {
 	Keyring string `placeholder:"KEYRING" help:"The cluster's master keyring: a file; env:NAME for a variable that contains it; or 'command:PROGRAM ARG ...' for a program that prints it, such as a secret manager's. Required."`
 
-	member.Settings
+	server.Settings
 
 	Timing   string `oneof:"lan,wan" default:"lan" placeholder:"lan" help:"How far apart the voters are: lan (round trips up to 50 ms) or wan (longer). The same on every node."`
 	LogLevel string `oneof:"debug,info,warn,error" default:"info" placeholder:"info" help:"What to log: debug (all), info, warn or error."`
@@ -88,12 +88,12 @@ func (c *serveCommand) Run(ctx context.Context, s *cli.Session) error {
 	if err != nil {
 		return err
 	}
-	config := member.Config{Settings: c.Settings, Node: node.Config{
+	config := server.Config{Settings: c.Settings, Node: node.Config{
 		Version: thisBuild().Version, Keyring: keyring, KeyringProvider: store, MaxConns: maxConns(log),
 		Timing: map[string]timing.Timing{"lan": timing.LAN(), "wan": timing.WAN()}[c.Timing], Logger: log,
 	}}
 	m, err := retry(ctx, log, "DNS, to look up an address to listen at", isDNS,
-		func() (*member.Member, error) { return member.Open(config) })
+		func() (*server.Server, error) { return server.Open(config) })
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func maxConns(log *slog.Logger) int {
 }
 
 // introduce logs the node's name, version and addresses in one line.
-func (c *serveCommand) introduce(log *slog.Logger, m *member.Member) {
+func (c *serveCommand) introduce(log *slog.Logger, m *server.Server) {
 	log.Info("keyquorum starts", "name", m.Name(), "id", m.ID(), "version", thisBuild().Version,
 		"rpc", bound(c.Listen, m.RPCAddress), "raft", bound(c.RaftListen, m.RaftAddress), "gossip", m.GossipAddress,
 		"data_dir", c.DataDir, "probes", m.ProbeAddress, "advertise", c.Advertise, "join", strings.Join(c.Join, ","))

@@ -26,8 +26,8 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
-	"github.com/keyquorum/keyquorum/internal/member"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -161,8 +161,8 @@ func secureNode(t *testing.T) (address, ca, token string) {
 		t.Fatal(err)
 	}
 	files := certstest.New(t).Node(t, "n1", "127.0.0.1")
-	m, err := member.Open(member.Config{
-		Settings: member.Settings{
+	m, err := server.Open(server.Config{
+		Settings: server.Settings{
 			DataDir: t.TempDir(), TLSCert: files.Certificate, TLSKey: files.Key, TLSCA: files.CA,
 			Listen: "127.0.0.1:0", RaftListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0", Settings: node.Settings{Name: "n1"},
 		},

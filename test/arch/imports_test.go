@@ -57,16 +57,16 @@ var layers = []layer{
 	},
 	{
 		"node", append([]string{"node", "rpc", "fsm", "internal/certs", "internal/seal", "internal/token"}, leaves...),
-		"stores, gossip and data directories are adapters: internal/member hands them in through node's config",
+		"stores, gossip and data directories are adapters: internal/server hands them in through node's config",
 	},
 	{
-		"internal/member",
+		"internal/server",
 		[]string{"internal", "node"},
 		"it hands the adapters to a node, for all that run members: it is cmd's part that tests share",
 	},
 	{
-		"internal/gateway",
-		[]string{"client", "internal", "rpc/gen"},
+		"cmd/keyquorum/internal/gateway",
+		[]string{"cmd/keyquorum/internal/gateway", "client", "internal", "rpc/gen"},
 		"it is an application of the cluster, and knows it by the client",
 	},
 	{
@@ -225,8 +225,8 @@ func TestImportRuleFinds(t *testing.T) {
 		{name: "a subpackage that knows another", from: "node/rotation", imports: []string{module + "/node/consensus"}},
 		{name: "the node and its subpackages", from: "node", imports: []string{module + "/node/clock"}},
 		{name: "a node that knows an adapter", from: "node", imports: []string{module + "/internal/gossip"}, want: "adapters"},
-		{name: "a member and its node", from: "internal/member", imports: []string{module + "/node", module + "/internal/gossip"}},
-		{name: "a member that knows its users", from: "internal/member", imports: []string{module + "/cmd/keyquorum"}, want: "internal/member imports cmd/keyquorum:"},
+		{name: "a member and its node", from: "internal/server", imports: []string{module + "/node", module + "/internal/gossip"}},
+		{name: "a member that knows its users", from: "internal/server", imports: []string{module + "/cmd/keyquorum"}, want: "internal/server imports cmd/keyquorum:"},
 		{name: "a leaf that knows a layer above", from: "internal/token", imports: []string{module + "/fsm"}, want: "internal/token imports fsm:"},
 		{name: "a command that ships the harness", from: "cmd/keyquorum", imports: []string{module + "/test/cluster"}, want: "harness"},
 		{name: "an application", from: "docs/example", imports: []string{module + "/client", "golang.org/x/crypto/argon2"}},

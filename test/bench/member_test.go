@@ -14,15 +14,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keyquorum/keyquorum/internal/conns"
-	members "github.com/keyquorum/keyquorum/internal/member"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/timing"
 )
 
 // setup has what outlives a member's process: its files and its addresses.
 type setup struct {
-	cfg members.Config
+	cfg server.Config
 	// known are the RPC addresses of other members. They are fixed, so that discovery is not measured.
 	known []string
 	// registry has the metrics since the last start.
@@ -31,8 +31,8 @@ type setup struct {
 
 // newSetup creates a setup in its own folder.
 func newSetup(b *testing.B, name string, keyring *seal.Keyring, timing timing.Timing) *setup {
-	return &setup{cfg: members.Config{
-		Settings: members.Settings{
+	return &setup{cfg: server.Config{
+		Settings: server.Settings{
 			DataDir: filepath.Join(b.TempDir(), name), Listen: "127.0.0.1:0", RaftListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0",
 			Settings: node.Settings{Name: name, SnapshotThreshold: 16384, TrailingLogs: 32768}, // the defaults of "keyquorum serve"
 		},
@@ -42,7 +42,7 @@ func newSetup(b *testing.B, name string, keyring *seal.Keyring, timing timing.Ti
 
 // member is a running node.
 type member struct {
-	*members.Member
+	*server.Server
 	setup *setup
 	end   func() error
 }
@@ -55,11 +55,11 @@ func (s *setup) start(b *testing.B) *member {
 	s.cfg.Node.Discovery, s.cfg.Node.Registry = fixed(s.known), s.registry
 	ctx, cancel := context.WithCancel(context.WithoutCancel(b.Context()))
 	done := make(chan error, 1)
-	var m *members.Member
+	var m *server.Server
 	var err error
 	// The labels show in a profile what each member used: go tool pprof -tags.
 	pprof.Do(ctx, pprof.Labels("member", s.cfg.Name), func(ctx context.Context) {
-		if m, err = members.Open(s.cfg); err == nil {
+		if m, err = server.Open(s.cfg); err == nil {
 			go func() { done <- m.Run(ctx) }()
 		}
 	})
@@ -68,7 +68,7 @@ func (s *setup) start(b *testing.B) *member {
 		b.Fatal(err)
 	}
 	s.cfg.Listen, s.cfg.RaftListen = m.RPCAddress, m.RaftAddress
-	return &member{Member: m, setup: s, end: func() error {
+	return &member{Server: m, setup: s, end: func() error {
 		cancel()
 		return <-done
 	}}

@@ -1,4 +1,4 @@
-# The program that runs chaos tests, alone on an empty image. `make chaos-image` takes the last stage alone, with the binary that this
+# The program that runs chaos tests, and keyquorum for its gateway. `make chaos-image` takes the last stage alone, with the binaries that this
 # machine built.
 FROM golang:1.26 AS build
 WORKDIR /src
@@ -7,4 +7,5 @@ RUN make chaos-files
 
 FROM scratch
 COPY --from=build /src/bin/image/chaos /
+COPY --from=build /src/bin/image/keyquorum /
 ENTRYPOINT ["/chaos"]

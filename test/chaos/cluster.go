@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/client"
-	"github.com/keyquorum/keyquorum/internal/gateway"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/chaos/report"
@@ -68,7 +66,7 @@ type cluster struct {
 	app  *rpcclient.Client
 	apps []*client.Client
 	// gateway is one more such application.
-	gateway *gateway.Gateway
+	gateway *gateway
 	// ca is the file with the certificates of the cluster's CA.
 	ca     string
 	began  time.Time
@@ -106,7 +104,7 @@ func isNode(c container) bool {
 }
 
 // newCluster creates clients for the nodes. operator is the folder that "keyquorum setup" creates for an operator.
-func newCluster(nodes []container, operator string) (c *cluster, err error) {
+func newCluster(ctx context.Context, nodes []container, operator string) (c *cluster, err error) {
 	c = &cluster{began: time.Now(), clocks: judge.Clocks{Every: lookEvery}}
 	var own rpcclient.TLSFiles // copies that belong to this process's user, since files of other users are refused
 	for name, to := range map[string]*string{"ca.crt": &own.CA, "tls.crt": &own.Certificate, "tls.key": &own.Key} {
@@ -138,7 +136,7 @@ func newCluster(nodes []container, operator string) (c *cluster, err error) {
 		}
 		c.apps = append(c.apps, app)
 	}
-	if c.gateway, err = gateway.New(gateway.Config{Client: config, Log: slog.New(slog.DiscardHandler)}); err != nil {
+	if c.gateway, err = startGateway(ctx, config); err != nil {
 		return nil, err
 	}
 	c.app, err = rpcclient.New(addresses, files, rpcclient.WithoutDiscovery(), rpcclient.WithTimeout(0), counted)

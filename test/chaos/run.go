@@ -82,7 +82,7 @@ func newRun(ctx context.Context, e *engine, o options, invalid error) (*run, err
 	if err != nil {
 		return nil, err
 	}
-	if r.cluster, err = newCluster(r.order.Nodes, o.operator); err != nil {
+	if r.cluster, err = newCluster(ctx, r.order.Nodes, o.operator); err != nil {
 		return nil, err
 	}
 	r.view = newView(os.Stdout, r)

@@ -22,8 +22,8 @@ import (
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	"github.com/keyquorum/keyquorum/internal/member"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1/peerv1connect"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -172,7 +172,7 @@ func gossipLabel(t *testing.T, c *e2e.Cluster) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	label := member.GossipLabel(keyring.GossipKey())
+	label := server.GossipLabel(keyring.GossipKey())
 	return string(append([]byte{0xf4, byte(len(label))}, label...))
 }
 

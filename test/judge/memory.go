@@ -52,7 +52,8 @@ func (o *Op) Verified(ctx context.Context, by *client.Client, token string) {
 	o.readAnswer(&from)
 }
 
-// Passed is Verified for a proxy, which asks a gateway. The client of the gateway has a transport of Answers.
+// Passed is Verified for a proxy, which asks a gateway. Unless the gateway's client has a transport of Answers,
+// the verdict counts as one from memory.
 func (o *Op) Passed(ctx context.Context, gateway http.Handler, token string) {
 	var from answer
 	r, err := http.NewRequestWithContext(context.WithValue(ctx, answerKey{}, &from), http.MethodHead, "/auth", http.NoBody)

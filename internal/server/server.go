@@ -1,6 +1,6 @@
-// Package member is a node with a real disk and real sockets: it opens the data directory, the stores in it, the listeners and gossip,
+// Package server is a node with a real disk and real sockets: it opens the data directory, the stores in it, the listeners and gossip,
 // and builds a node on them.
-package member
+package server
 
 import (
 	"cmp"
@@ -28,7 +28,7 @@ import (
 	"github.com/keyquorum/keyquorum/node/consensus/raftstore"
 )
 
-// Settings is what an operator can set of a member. The tags are explained at node.Settings.
+// Settings is what an operator can set of a server. The tags are explained at node.Settings.
 type Settings struct {
 	DataDir string `placeholder:"DIR" help:"Directory for this node's log and its identity; created if it is missing. Required."`
 
@@ -50,7 +50,7 @@ type Settings struct {
 	node.Settings
 }
 
-// Config is what a member is made of.
+// Config is what a server is made of.
 type Config struct {
 	Settings
 	// Node has what code passes to the node: Keyring and Logger, which are required, and whatever has a default there. Open sets its
@@ -61,8 +61,8 @@ type Config struct {
 	Conns *conns.Set
 }
 
-// Member is a node with its disk and its sockets.
-type Member struct {
+// Server is a node with its disk and its sockets.
+type Server struct {
 	*node.Node
 	// RPCAddress, RaftAddress and GossipAddress are where other members reach it.
 	RPCAddress, RaftAddress, GossipAddress string
@@ -78,11 +78,11 @@ type Member struct {
 
 // Open opens the data directory and the sockets, and builds the node on them. Run must follow. If Open fails, it closes all that it
 // opened.
-func Open(cfg Config) (m *Member, err error) {
-	m = &Member{}
+func Open(cfg Config) (s *Server, err error) {
+	s = &Server{}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, m.close())
+			err = errors.Join(err, s.close())
 		}
 	}()
 	n := &cfg.Node
@@ -91,45 +91,45 @@ func Open(cfg Config) (m *Member, err error) {
 	n.Mono = monotonic()
 	n.Registry = cmp.Or(n.Registry, prometheus.NewRegistry())
 	n.Refused = refusal.New(n.Logger, n.Registry)
-	for _, open := range []func(*Config) error{m.openCerts, m.openDisk, m.listen, m.checkCerts, m.openGossip} {
+	for _, open := range []func(*Config) error{s.openCerts, s.openDisk, s.listen, s.checkCerts, s.openGossip} {
 		if err := open(&cfg); err != nil {
-			return m, err
+			return s, err
 		}
 	}
-	if m.Node, err = node.New(*n); errors.Is(err, raftstore.ErrDamaged) {
+	if s.Node, err = node.New(*n); errors.Is(err, raftstore.ErrDamaged) {
 		err = fmt.Errorf("data directory %s: %w", cfg.DataDir, err)
 	}
-	return m, err
+	return s, err
 }
 
 // later registers what undoes a step of Open.
-func (m *Member) later(undo func() error) { m.release = append(m.release, undo) }
+func (s *Server) later(undo func() error) { s.release = append(s.release, undo) }
 
-func (m *Member) close() error {
+func (s *Server) close() error {
 	var faults []error
-	for _, v := range slices.Backward(m.release) {
+	for _, v := range slices.Backward(s.release) {
 		faults = append(faults, v())
 	}
-	m.release = nil
+	s.release = nil
 	return errors.Join(faults...)
 }
 
-func (m *Member) openCerts(cfg *Config) (err error) {
+func (s *Server) openCerts(cfg *Config) (err error) {
 	if cfg.TLSCert != "" {
-		m.Certs, err = certs.Open(certs.Files{Certificate: cfg.TLSCert, Key: cfg.TLSKey, CA: cfg.TLSCA}, certs.Options{Logger: cfg.Node.Logger})
+		s.Certs, err = certs.Open(certs.Files{Certificate: cfg.TLSCert, Key: cfg.TLSKey, CA: cfg.TLSCA}, certs.Options{Logger: cfg.Node.Logger})
 	}
-	cfg.Node.Certs = m.Certs
+	cfg.Node.Certs = s.Certs
 	return err
 }
 
 // openDisk opens the data directory, Raft's stores and the audit files. It checks the keyring before it reads or writes anything else.
-func (m *Member) openDisk(cfg *Config) error {
+func (s *Server) openDisk(cfg *Config) error {
 	n := &cfg.Node
 	dir, err := datadir.Open(cfg.DataDir, datadir.Options{Logger: n.Logger})
 	if err != nil {
 		return err
 	}
-	m.later(dir.Close)
+	s.later(dir.Close)
 	if err := dir.CheckKeyring(n.Keyring); err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (m *Member) openDisk(cfg *Config) error {
 	if err != nil {
 		return err
 	}
-	m.later(store.Close)
+	s.later(store.Close)
 	if n.Snapshots, err = dir.Snapshots(consensus.Logger(n.Logger)); err != nil {
 		return err
 	}
@@ -151,52 +151,52 @@ func (m *Member) openDisk(cfg *Config) error {
 	return nil
 }
 
-func (m *Member) listen(cfg *Config) (err error) {
+func (s *Server) listen(cfg *Config) (err error) {
 	n := &cfg.Node
-	if n.RPCListener, n.RPCAddress, err = m.open("requests", cfg.Listen, cfg.Advertise); err != nil {
+	if n.RPCListener, n.RPCAddress, err = s.open("requests", cfg.Listen, cfg.Advertise); err != nil {
 		return err
 	}
-	if n.RaftListener, n.RaftAddress, err = m.open("raft", cfg.RaftListen, cfg.Advertise); err != nil {
+	if n.RaftListener, n.RaftAddress, err = s.open("raft", cfg.RaftListen, cfg.Advertise); err != nil {
 		return err
 	}
 	if cfg.ProbeListen != "" {
 		if n.ProbeListener, err = net.Listen("tcp", cfg.ProbeListen); err != nil {
 			return fmt.Errorf("listen for probes: %w", err)
 		}
-		m.later(ignoreClosed(n.ProbeListener))
-		m.ProbeAddress = n.ProbeListener.Addr().String()
+		s.later(ignoreClosed(n.ProbeListener))
+		s.ProbeAddress = n.ProbeListener.Addr().String()
 	}
 	if cfg.Conns != nil {
 		n.RPCListener, n.RaftListener = cfg.Conns.Listener(n.RPCListener), cfg.Conns.Listener(n.RaftListener)
 		n.Dial = cfg.Conns.Dialer(new(net.Dialer).DialContext)
 	}
-	m.RPCAddress, m.RaftAddress = n.RPCAddress, n.RaftAddress
+	s.RPCAddress, s.RaftAddress = n.RPCAddress, n.RaftAddress
 	return nil
 }
 
 // checkCerts returns an error if the other members would not accept the certificate.
-func (m *Member) checkCerts(cfg *Config) error {
-	if m.Certs == nil {
+func (s *Server) checkCerts(cfg *Config) error {
+	if s.Certs == nil {
 		return nil
 	}
 	var hosts []string
-	for _, address := range []string{m.RPCAddress, m.RaftAddress} {
+	for _, address := range []string{s.RPCAddress, s.RaftAddress} {
 		host, _, err := net.SplitHostPort(address)
 		if err != nil {
 			return err
 		}
 		hosts = append(hosts, host)
 	}
-	return m.Certs.CheckNode(cfg.Name, hosts...)
+	return s.Certs.CheckNode(cfg.Name, hosts...)
 }
 
 // open listens, and returns the address at which others reach the listener.
-func (m *Member) open(what, listen, advertise string) (net.Listener, string, error) {
+func (s *Server) open(what, listen, advertise string) (net.Listener, string, error) {
 	l, err := net.Listen("tcp", listen)
 	if err != nil {
 		return nil, "", fmt.Errorf("listen for %s: %w", what, err)
 	}
-	m.later(ignoreClosed(l))
+	s.later(ignoreClosed(l))
 	at := l.Addr().(*net.TCPAddr)
 	switch {
 	case advertise != "":
@@ -217,20 +217,20 @@ func ignoreClosed(l net.Listener) func() error {
 	}
 }
 
-func (m *Member) openGossip(cfg *Config) (err error) {
+func (s *Server) openGossip(cfg *Config) (err error) {
 	n := &cfg.Node
 	key := n.Keyring.GossipKey()
-	m.gossip, err = gossip.New(gossip.Config{
+	s.gossip, err = gossip.New(gossip.Config{
 		Listen: cfg.GossipListen, Advertise: cfg.Advertise, Key: key, Label: GossipLabel(key), Seeds: cfg.Join,
 		NodeID: n.ID, RPCAddress: n.RPCAddress, RaftAddress: n.RaftAddress, Logger: n.Logger, Refused: n.Refused,
 	})
 	if err != nil {
 		return err
 	}
-	m.later(m.gossip.Close)
-	m.GossipAddress = m.gossip.Addr()
+	s.later(s.gossip.Close)
+	s.GossipAddress = s.gossip.Addr()
 	if n.Discovery == nil {
-		n.Discovery = m.gossip
+		n.Discovery = s.gossip
 	}
 	return nil
 }
@@ -243,19 +243,19 @@ func GossipLabel(gossipKey []byte) string {
 }
 
 // Run works until ctx ends, and then closes all that Open opened. After node.ErrStuck the process must end at once.
-func (m *Member) Run(ctx context.Context) error {
+func (s *Server) Run(ctx context.Context) error {
 	work, stop := context.WithCancel(ctx)
 	defer stop()
 	var all errgroup.Group
-	all.Go(func() error { return m.gossip.Run(work) })
-	if m.Certs != nil {
-		all.Go(func() error { return m.Certs.Run(work) })
+	all.Go(func() error { return s.gossip.Run(work) })
+	if s.Certs != nil {
+		all.Go(func() error { return s.Certs.Run(work) })
 	}
-	err := m.Node.Run(ctx)
+	err := s.Node.Run(ctx)
 	stop()
 	err = errors.Join(err, all.Wait())
 	if errors.Is(err, node.ErrStuck) {
 		return err
 	}
-	return errors.Join(err, m.close())
+	return errors.Join(err, s.close())
 }

@@ -1,4 +1,4 @@
-package member_test
+package server_test
 
 import (
 	"context"
@@ -13,17 +13,17 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	"github.com/keyquorum/keyquorum/internal/member"
+	"github.com/keyquorum/keyquorum/internal/server"
 )
 
 // Each kind of refused caller is in the metrics, and in the log at the usual level.
 func TestRefusedCallersAreLoggedAndCounted(t *testing.T) {
 	ca := certstest.New(t)
 	logs, registry := new(syncBuffer), prometheus.NewRegistry()
-	cfg := testMember(t.TempDir(), testKeyring(t), logs)
+	cfg := testServer(t.TempDir(), testKeyring(t), logs)
 	useTLS(&cfg, ca.Node(t, cfg.Name, loopback))
 	cfg.Node.Logger, cfg.Node.Registry = slog.New(slog.NewTextHandler(logs, nil)), registry
-	runMember(t, cfg, func(_ context.Context, m *member.Member) {
+	runServer(t, cfg, func(_ context.Context, m *server.Server) {
 		attack(t, ca, m)
 		for _, kind := range []string{"no-credentials", "api-token", "role", "tls", "raft", "gossip"} {
 			line := regexp.MustCompile(`level=WARN msg=refused kind=` + kind + ` count=1 for_example=127\.0\.0\.1 reason=`)
@@ -53,7 +53,7 @@ func TestRefusedCallersAreLoggedAndCounted(t *testing.T) {
 }
 
 // attack connects to each port as callers that must be refused.
-func attack(t *testing.T, ca *certstest.CA, m *member.Member) {
+func attack(t *testing.T, ca *certstest.CA, m *server.Server) {
 	t.Helper()
 	post := func(h *http.Client, scheme, token string) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, scheme+"://"+m.RPCAddress+"/keyquorum.v1.ClusterService/Status", strings.NewReader("{}"))

@@ -12,7 +12,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
-	"github.com/keyquorum/keyquorum/internal/gateway"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )

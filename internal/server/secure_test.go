@@ -1,4 +1,4 @@
-package member_test
+package server_test
 
 import (
 	"bytes"
@@ -25,8 +25,8 @@ import (
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/conns"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	"github.com/keyquorum/keyquorum/internal/member"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/timing"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -38,7 +38,7 @@ type secureCluster struct {
 	t       *testing.T
 	ca      *certstest.CA
 	keyring *seal.Keyring
-	members []*member.Member
+	members []*server.Server
 	files   []certs.Files
 	logs    *syncBuffer
 }
@@ -81,7 +81,7 @@ func startSecureWith(t *testing.T, ca *certstest.CA, dial conns.Dial, files func
 	for i := range 3 {
 		name := fmt.Sprint("n", i+1)
 		own := files(name)
-		cfg := testMember(t.TempDir(), c.keyring, c.logs)
+		cfg := testServer(t.TempDir(), c.keyring, c.logs)
 		useTLS(&cfg, own)
 		cfg.Settings.Settings, cfg.Node.Dial = node.Settings{Name: name}, dial
 		cfg.Node.Timing = timing.Timing{Stable: 100 * time.Millisecond} // else the default: these tests are not about elections, and the machine may be busy
@@ -89,7 +89,7 @@ func startSecureWith(t *testing.T, ca *certstest.CA, dial conns.Dial, files func
 		if i > 0 {
 			cfg.Join = []string{c.members[0].GossipAddress}
 		}
-		m, err := member.Open(cfg)
+		m, err := server.Open(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,7 +100,7 @@ func startSecureWith(t *testing.T, ca *certstest.CA, dial conns.Dial, files func
 	return c
 }
 
-func useTLS(cfg *member.Config, files certs.Files) {
+func useTLS(cfg *server.Config, files certs.Files) {
 	cfg.TLSCert, cfg.TLSKey, cfg.TLSCA = files.Certificate, files.Key, files.CA
 }
 

@@ -1,4 +1,4 @@
-package member_test
+package server_test
 
 import (
 	"bytes"
@@ -22,8 +22,8 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/datadir"
 	"github.com/keyquorum/keyquorum/internal/fault"
-	"github.com/keyquorum/keyquorum/internal/member"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/timing"
 	"github.com/keyquorum/keyquorum/rpc"
@@ -39,9 +39,9 @@ func testKeyring(t *testing.T) *seal.Keyring {
 	return k
 }
 
-func testMember(dir string, keyring *seal.Keyring, logs io.Writer) member.Config {
-	return member.Config{
-		Settings: member.Settings{
+func testServer(dir string, keyring *seal.Keyring, logs io.Writer) server.Config {
+	return server.Config{
+		Settings: server.Settings{
 			DataDir: dir, Listen: "127.0.0.1:0", RaftListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0",
 			Settings: node.Settings{Name: "one", SnapshotInterval: 20 * time.Millisecond, SnapshotThreshold: 1, TrailingLogs: 1},
 		},
@@ -52,10 +52,10 @@ func testMember(dir string, keyring *seal.Keyring, logs io.Writer) member.Config
 	}
 }
 
-// runMember founds a cluster of one member, runs do with it, and stops it.
-func runMember(t *testing.T, cfg member.Config, do func(context.Context, *member.Member)) {
+// runServer founds a cluster of one member, runs do with it, and stops it.
+func runServer(t *testing.T, cfg server.Config, do func(context.Context, *server.Server)) {
 	t.Helper()
-	m, err := member.Open(cfg)
+	m, err := server.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func TestNoKeyMaterialReachesTheDiskOrTheLog(t *testing.T) {
 	dir, keyring := t.TempDir(), testKeyring(t)
 	var logs syncBuffer
 	var needles [][]byte
-	runMember(t, testMember(dir, keyring, &logs), func(ctx context.Context, m *member.Member) {
+	runServer(t, testServer(dir, keyring, &logs), func(ctx context.Context, m *server.Server) {
 		for i := range 20 {
 			subject := fmt.Sprintf("user-%d", i)
 			res, err := m.Services.Tokens.Issue(rpc.WithOrigin(ctx, fsm.Origin{Actor: "test", Node: "one"}), &v1.IssueRequest{User: subject, Ttl: durationpb.New(time.Hour)})
@@ -163,14 +163,14 @@ func TestAMemberHasItsStateAfterARestart(t *testing.T) {
 	dir, keyring := t.TempDir(), testKeyring(t)
 	var logs syncBuffer
 	var token string
-	runMember(t, testMember(dir, keyring, &logs), func(ctx context.Context, m *member.Member) {
+	runServer(t, testServer(dir, keyring, &logs), func(ctx context.Context, m *server.Server) {
 		res, err := m.Services.Tokens.Issue(rpc.WithOrigin(ctx, fsm.Origin{Actor: "test", Node: "one"}), &v1.IssueRequest{User: "ada"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		token = res.GetToken()
 	})
-	runMember(t, testMember(dir, keyring, &logs), func(ctx context.Context, m *member.Member) {
+	runServer(t, testServer(dir, keyring, &logs), func(ctx context.Context, m *server.Server) {
 		await(t, "the member to be ready", func() bool { return m.Ready() == nil })
 		res, err := m.Services.Tokens.Verify(ctx, &v1.VerifyRequest{Token: token})
 		if err != nil || !res.GetValid() {
@@ -182,9 +182,9 @@ func TestAMemberHasItsStateAfterARestart(t *testing.T) {
 func TestAnotherKeyringIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 	dir := t.TempDir()
 	var logs syncBuffer
-	runMember(t, testMember(dir, testKeyring(t), &logs), func(context.Context, *member.Member) {})
+	runServer(t, testServer(dir, testKeyring(t), &logs), func(context.Context, *server.Server) {})
 	before := contents(t, dir)
-	_, err := member.Open(testMember(dir, testKeyring(t), &logs))
+	_, err := server.Open(testServer(dir, testKeyring(t), &logs))
 	if !errors.Is(err, fault.ErrKeyring) {
 		t.Errorf("got %v", err)
 	}
@@ -196,8 +196,8 @@ func TestAnotherKeyringIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 func TestADirectoryInUseIsRefused(t *testing.T) {
 	dir, keyring := t.TempDir(), testKeyring(t)
 	var logs syncBuffer
-	runMember(t, testMember(dir, keyring, &logs), func(context.Context, *member.Member) {
-		if _, err := member.Open(testMember(dir, keyring, &logs)); !errors.Is(err, datadir.ErrInUse) {
+	runServer(t, testServer(dir, keyring, &logs), func(context.Context, *server.Server) {
+		if _, err := server.Open(testServer(dir, keyring, &logs)); !errors.Is(err, datadir.ErrInUse) {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"context"
+	"fmt"
+"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"strings"
+"time"
+
+	"github.com/keyquorum/keyquorum/client"
+)
+
+// gatewayAddress is on the loopback interface of this program's own container.
+const gatewayAddress = "127.0.0.1:7480"
+
+// gateway is a "keyquorum gateway" process, and a handler that passes requests to it.
+type gateway struct {
+	http.Handler
+	process *exec.Cmd
+}
+
+// startGateway starts a gateway with the nodes and credentials of cfg, and waits until it listens.
+func startGateway(ctx context.Context, cfg client.Config) (*gateway, error) {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: gatewayAddress})
+	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, err error) {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+	}
+	g := &gateway{proxy, exec.CommandContext(context.WithoutCancel(ctx), "/keyquorum", "gateway",
+		"--listen", gatewayAddress, "--addr", strings.Join(cfg.Addrs, ","),
+		"--tls-ca", cfg.CAFile, "--tls-cert", cfg.CertFile, "--tls-key", cfg.KeyFile)}
+	var log strings.Builder
+	g.process.Stderr = &log
+	if err := g.process.Start(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for pause(ctx, lookEvery) == nil {
+		if conn, err := new(net.Dialer).DialContext(ctx, "tcp", gatewayAddress); err == nil {
+			return g, conn.Close()
+		}
+	}
+	g.Close()
+	return nil, fmt.Errorf("the gateway did not start: %s", &log)
+}
+
+// Close stops the process, which gives up its lease.
+func (g *gateway) Close() {
+	g.process.Process.Signal(os.Interrupt)
+	g.process.Wait()
+}
