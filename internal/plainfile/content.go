@@ -122,10 +122,7 @@ func checkDir(path string) error {
 // ErrTooLong means that a file is longer than the limit.
 var ErrTooLong = errors.New("too long")
 
-// TrimBOM returns b without a byte order mark in UTF-8 at its beginning, which editors on Windows write.
-func TrimBOM(b []byte) []byte { return bytes.TrimPrefix(b, []byte("\ufeff")) }
-
-// Read returns the content of a regular file, or of the target of a link, without a byte order mark. The file may have limit bytes. check
+// Read returns the content of a regular file, or of the target of a link, decoded by Text. The file may have limit bytes. check
 // can refuse the opened file; nil for no check. There is no other copy of the content in memory, so the caller can clear it.
 func Read(path string, limit int, check func(path string, info fs.FileInfo) error) ([]byte, error) {
 	f, err := Open(path)
@@ -142,14 +139,19 @@ func Read(path string, limit int, check func(path string, info fs.FileInfo) erro
 	}
 	b := make([]byte, limit+1)
 	n, err := io.ReadFull(f, b)
+	defer clear(b[:n])
 	switch {
 	case err == nil:
-		err = fmt.Errorf("%s is %w: more than %d bytes", path, ErrTooLong, limit)
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return TrimBOM(b[:n]), nil
+		return nil, fmt.Errorf("%s is %w: more than %d bytes", path, ErrTooLong, limit)
+	case !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF):
+		return nil, err
 	}
-	clear(b)
-	return nil, err
+	text, err := Text(b[:n])
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	defer clear(text)
+	return bytes.Clone(text), nil
 }
 
 // ErrOpen means that others than a file's owner can read or change it.
