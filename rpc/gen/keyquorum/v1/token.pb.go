@@ -254,9 +254,11 @@ type IssueResponse struct {
 	// The token, a JWT in compact form. It is a secret of the user.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// The key that signed it, which is the token's kid.
-	KeyId         string                 `protobuf:"bytes,2,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
-	IssuedAt      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"`
-	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	KeyId     string                 `protobuf:"bytes,2,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	IssuedAt  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"`
+	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	// Problems that the token may cause, such as being too long for a cookie. For people: the wording can change.
+	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -315,6 +317,13 @@ func (x *IssueResponse) GetIssuedAt() *timestamppb.Timestamp {
 func (x *IssueResponse) GetExpiresAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.ExpiresAt
+	}
+	return nil
+}
+
+func (x *IssueResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -716,7 +725,8 @@ type RevokeRequest struct {
 	// Only the unnamed session of the user ends.
 	Unnamed bool `protobuf:"varint,4,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
 	// The session of this token ends, also if it is the unnamed one. Nothing ends if the token's key is no longer one of the session's,
-	// or if the signature is wrong. The token may have expired.
+	// or if the signature is wrong. The token may have expired. "Bearer ", quotes and white space around it are
+	// ignored.
 	Token         *string `protobuf:"bytes,3,opt,name=token,proto3,oneof" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -785,8 +795,10 @@ type RevokeResponse struct {
 	// Number of sessions that ended.
 	Sessions uint32 `protobuf:"varint,1,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	// The revision of the change.
-	Revision      uint64    `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	Finality      *Finality `protobuf:"bytes,3,opt,name=finality,proto3" json:"finality,omitempty"`
+	Revision uint64    `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Finality *Finality `protobuf:"bytes,3,opt,name=finality,proto3" json:"finality,omitempty"`
+	// Why no session ended; absent if one did. For people: the wording can change.
+	Note          *string `protobuf:"bytes,4,opt,name=note,proto3,oneof" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -840,6 +852,13 @@ func (x *RevokeResponse) GetFinality() *Finality {
 		return x.Finality
 	}
 	return nil
+}
+
+func (x *RevokeResponse) GetNote() string {
+	if x != nil && x.Note != nil {
+		return *x.Note
+	}
+	return ""
 }
 
 // Finality says how it was made sure that no node accepts what was revoked.
@@ -1198,13 +1217,14 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\baudience\x18\x04 \x03(\tR\baudience\x12/\n" +
 	"\x06claims\x18\x05 \x01(\v2\x17.google.protobuf.StructR\x06claims\x12'\n" +
 	"\rrenews_key_id\x18\x06 \x01(\tH\x00R\vrenewsKeyId\x88\x01\x01B\x10\n" +
-	"\x0e_renews_key_id\"\xb0\x01\n" +
+	"\x0e_renews_key_id\"\xcc\x01\n" +
 	"\rIssueResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x15\n" +
 	"\x06key_id\x18\x02 \x01(\tR\x05keyId\x127\n" +
 	"\tissued_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bissuedAt\x129\n" +
 	"\n" +
-	"expires_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"\x97\x02\n" +
+	"expires_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x97\x02\n" +
 	"\rVerifyRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x1a\n" +
 	"\baudience\x18\x02 \x01(\tR\baudience\x12\x1f\n" +
@@ -1267,11 +1287,13 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\x05token\x18\x03 \x01(\tH\x01R\x05token\x88\x01\x01B\n" +
 	"\n" +
 	"\b_sessionB\b\n" +
-	"\x06_token\"|\n" +
+	"\x06_token\"\x9e\x01\n" +
 	"\x0eRevokeResponse\x12\x1a\n" +
 	"\bsessions\x18\x01 \x01(\rR\bsessions\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x122\n" +
-	"\bfinality\x18\x03 \x01(\v2\x16.keyquorum.v1.FinalityR\bfinality\"\x83\x01\n" +
+	"\bfinality\x18\x03 \x01(\v2\x16.keyquorum.v1.FinalityR\bfinality\x12\x17\n" +
+	"\x04note\x18\x04 \x01(\tH\x00R\x04note\x88\x01\x01B\a\n" +
+	"\x05_note\"\x83\x01\n" +
 	"\bFinality\x12#\n" +
 	"\rapplied_nodes\x18\x01 \x01(\rR\fappliedNodes\x12#\n" +
 	"\rexpired_nodes\x18\x02 \x01(\rR\fexpiredNodes\x12-\n" +
@@ -1381,6 +1403,7 @@ func file_keyquorum_v1_token_proto_init() {
 	file_keyquorum_v1_token_proto_msgTypes[0].OneofWrappers = []any{}
 	file_keyquorum_v1_token_proto_msgTypes[4].OneofWrappers = []any{}
 	file_keyquorum_v1_token_proto_msgTypes[7].OneofWrappers = []any{}
+	file_keyquorum_v1_token_proto_msgTypes[8].OneofWrappers = []any{}
 	file_keyquorum_v1_token_proto_msgTypes[13].OneofWrappers = []any{
 		(*VerifyBatchResponse_Result_Verdict)(nil),
 		(*VerifyBatchResponse_Result_Error)(nil),
