@@ -1,0 +1,11 @@
+# Paths that no rule opens need a valid token. See ../RULES.md.
+rules:
+  - path: /login
+    access: public
+  - path: /static
+    access: public
+  - path: /news
+    access: optional # guests are welcome, and users are identified
+  - path: /admin
+    claims: {role: admin}
+    headers: {X-Auth-Plan: plan}

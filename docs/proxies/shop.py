@@ -1,0 +1,78 @@
+import html, http.client, json, logging, os, secrets, ssl, urllib.parse, urllib.request
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+LOG_IN = "<form method=post action=/login><input name=user> <input name=password type=password> <button>Log in</button></form>"
+LOG_OUT = "<form method=post action=/logout><button>Log out</button></form>"
+TLS = ssl.create_default_context(cafile=os.environ.get("KEYQUORUM_TLS_CA"))
+
+def call(method, message, seconds):
+    """Returns the answer of the first node that has one, or None."""
+    headers = {"Content-Type": "application/json", "Authorization": "Bearer " + os.environ.get("KEYQUORUM_API_TOKEN", "")}
+    for node in os.environ.get("KEYQUORUM_ADDR", "http://127.0.0.1:7400").split(","):
+        try:
+            request = urllib.request.Request(f"{node}/keyquorum.v1.TokenService/{method}", json.dumps(message).encode(), headers)
+            return json.load(urllib.request.urlopen(request, timeout=seconds, context=TLS))
+        except urllib.error.HTTPError as error:
+            logging.error("%s at %s: %s", method, node, error.read())
+        except Exception as error:
+            logging.error("%s at %s: %s", method, node, error)
+
+def log_in(user, password):
+    if (user, password) != ("ada", "lovelace"):  # look into your own database here
+        return 401, "Wrong name or password." + LOG_IN
+    answer = call("Issue", {"user": user, "session": secrets.token_urlsafe(), "ttl": "8h"}, 10)
+    if not answer:
+        return 503, "Please try again." + LOG_IN
+    cookie = f"__Host-session={answer['token']}; Path=/; HttpOnly; Secure; SameSite=Lax"
+    return 303, "", ("Location", "/"), ("Set-Cookie", cookie)
+
+def log_out(user, session):
+    if not call("Revoke", {"user": user, "session": session}, 30):
+        return 503, "You may still be logged in. Please try again." + LOG_OUT
+    return 303, "", ("Location", "/login")
+
+def guard(path, headers):
+    """Returns 200, the user and the session. Or 401: nobody is logged in. 403: the user may not see this page. 503: nobody can tell now."""
+    question = {"Cookie": headers.get("Cookie", ""), "X-Forwarded-Host": headers.get("Host", ""), "X-Forwarded-Uri": path}
+    try:
+        gateway = http.client.HTTPConnection("127.0.0.1:7480", timeout=15)
+        gateway.request("GET", "/auth", headers=question)
+        answer = gateway.getresponse()
+        return answer.status, *(urllib.parse.unquote(answer.headers.get(name, "")) for name in ("X-Auth-User", "X-Auth-Session"))
+    except Exception as error:
+        logging.error("the gateway: %s", error)
+        return 503, "", ""
+
+class Shop(BaseHTTPRequestHandler):
+    def page(self):
+        if self.command == "POST" and self.headers.get("Sec-Fetch-Site") == "cross-site":
+            return 403, "This came from another site."
+        if self.path == "/login" and self.command == "POST":
+            if int(self.headers["Content-Length"]) not in range(10000):
+                return 413, "This is too long."
+            form = dict(urllib.parse.parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
+            return log_in(form.get("user"), form.get("password"))
+        if self.path == "/login":
+            return 200, LOG_IN
+        status, user, session = guard(self.path, self.headers)
+        if status == 401:
+            return 303, "", ("Location", "/login")
+        if status == 403:
+            return 403, "You may not see this page."
+        if not user:
+            return 503, "You may still be logged in. Please try again."
+        if self.path == "/logout" and self.command == "POST":
+            return log_out(user, session)
+        return 200, f"Hello, {html.escape(user)}." + LOG_OUT
+
+    def do_GET(self):
+        status, text, *headers = self.page()
+        self.send_response(status)
+        for name, value in [("Content-Type", "text/html; charset=utf-8"), *headers]:
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+    do_POST = do_GET
+
+ThreadingHTTPServer(("127.0.0.1", 3000), Shop).serve_forever()
