@@ -3,6 +3,7 @@
 //
 //	kq, err := client.New(client.FromEnv())
 //	…
+//	defer kq.Close()
 //	mux.HandleFunc("POST /login", logIn)  // checks the password, calls kq.Issue, and sets kq.Cookie
 //	mux.Handle("/", kq.Require(app))      // who gets to app has shown a valid token
 //
@@ -14,6 +15,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"strings"
@@ -39,12 +41,26 @@ type Config struct {
 	// Audience is the name of this service. Its tokens are valid for no other service, and tokens of others are not valid here. If it is
 	// empty, only tokens without an audience are.
 	Audience string
-	// CookieName is the name of the cookie that can have the token; by default DefaultCookieName. Browsers accept names that begin with
-	// __Host- only from HTTPS, and some not even from this machine without it.
+	// CookieName is the name of the cookie with the token. The default is DefaultCookieName, or "__Secure-session" with
+	// a CookieDomain or a CookiePath other than "/": browsers allow neither for a name that begins with __Host-.
 	CookieName string
-	// Refuse answers the requests that Require and Identify refuse: with status 401 there is no valid token, with 400 it is not clear which
-	// token is meant, and with 503 nobody can verify it now. The header fields that belong to the status are set already. err is for the
-	// log. By default the answer is the status with its name.
+	// CookieDomain, such as "example.com", shares the cookie with all subdomains, each of which can then read and
+	// replace it. By default only the host that set the cookie gets it.
+	CookieDomain string
+	// CookiePath limits the cookie to a path and what is below it; by default "/".
+	CookiePath string
+	// CookieSameSite is the cookie's SameSite attribute; by default http.SameSiteLaxMode.
+	CookieSameSite http.SameSite
+	// Preflight gets the CORS preflights that reach Require, Identify or Optional: OPTIONS requests with Origin and
+	// Access-Control-Request-Method. They are not authenticated, so it must not call a guarded handler. If it is nil,
+	// they are treated like other requests.
+	Preflight http.Handler
+	// Logger gets the calls to the cluster that fail, as in an outage or with an expired API token: at most one line of
+	// each kind in 10 s, and never a token. Users' invalid tokens are not logged. If it is nil, nothing is.
+	Logger *slog.Logger
+	// Refuse responds to the requests that Require, Identify and Optional refuse. The status is 401 without a valid
+	// token, 400 for ambiguous credentials, and 503 if the token cannot be verified now. The headers for the status are
+	// already set. err is for the log. By default the response is the status with its name.
 	Refuse func(w http.ResponseWriter, r *http.Request, status int, err error)
 	// MaxKept is how many verdicts the client keeps in memory, at about 1 KB each; by default 65,536. One on a long token counts as several.
 	// If it is negative, nodes verify every token.
@@ -52,9 +68,6 @@ type Config struct {
 	// WrapTransport can add tracing and metrics to the requests that the client sends to nodes; nil adds nothing.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
 }
-
-// DefaultCookieName is the name of the cookie unless Config has another. With its prefix, no other host can set it.
-const DefaultCookieName = "__Host-session"
 
 // FromEnv returns a Config from the environment variables that the command line uses too: KEYQUORUM_ADDR, with commas between addresses,
 // KEYQUORUM_TLS_CA, KEYQUORUM_TLS_CERT, KEYQUORUM_TLS_KEY, KEYQUORUM_API_TOKEN and KEYQUORUM_API_TOKEN_FILE; and from KEYQUORUM_REGION.
@@ -75,18 +88,19 @@ type Client struct {
 	nodes   *rpcclient.Client
 	memory  *memory
 	batcher *batcher
+	log     *failureLog
 }
 
 // New returns a client. It does not connect, and reads the files that cfg names. The error names all that is wrong with cfg.
 func New(cfg Config) (*Client, error) {
-	cfg.CookieName = cmp.Or(cfg.CookieName, DefaultCookieName)
+	cfg.setCookieDefaults()
 	if cfg.Refuse == nil {
 		cfg.Refuse = func(w http.ResponseWriter, _ *http.Request, status int, _ error) {
 			http.Error(w, http.StatusText(status), status)
 		}
 	}
 	addresses, err := cfg.addresses()
-	if err := errors.Join(err, cfg.check()); err != nil {
+	if err := errors.Join(err, cfg.check(), cfg.checkCookie()); err != nil {
 		return nil, err
 	}
 	nodes, err := rpcclient.New(addresses, cfg.options()...)
@@ -95,7 +109,8 @@ func New(cfg Config) (*Client, error) {
 	}
 	cfg.APIToken = "" // so that no printed Client has it
 	memory := newMemory(nodes, max(0, cmp.Or(cfg.MaxKept, 1<<16)))
-	return &Client{cfg, nodes, memory, &batcher{nodes: nodes, audience: cfg.Audience, callerID: memory.callerID}}, nil
+	batcher := &batcher{nodes: nodes, audience: cfg.Audience, callerID: memory.callerID}
+	return &Client{cfg, nodes, memory, batcher, newFailureLog(cfg.Logger)}, nil
 }
 
 // check returns all that is wrong with the fields that rpcclient does not know by their names.
@@ -106,9 +121,6 @@ func (c *Config) check() error {
 	}
 	if c.APIToken != "" && c.APITokenFile != "" {
 		faults = append(faults, errors.New("APIToken, APITokenFile: set one of them"))
-	}
-	if err := (&http.Cookie{Name: c.CookieName}).Valid(); err != nil { //nolint:gosec // G124: nobody gets this cookie
-		faults = append(faults, fmt.Errorf("CookieName: %w", err))
 	}
 	return errors.Join(faults...)
 }
@@ -165,7 +177,8 @@ type Stats struct {
 // Stats returns the present figures.
 func (c *Client) Stats() Stats { return c.memory.figures() }
 
-// Close ends the work in the background, and closes idle connections. It does not end calls.
+// Close returns the client's lease, stops its background work, and closes idle connections. It does not cancel calls.
+// If a process exits without it, logouts of the users in its cache wait until the lease expires.
 func (c *Client) Close() {
 	c.memory.close()
 	c.nodes.Close()

@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"net/http"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
@@ -35,6 +36,25 @@ func (e *Error) Unwrap() []error {
 		return []error{e.cause}
 	}
 	return []error{e.kind, e.cause}
+}
+
+// HTTPStatus returns the status for a response after a call has returned err: 200 for nil, 401 for ErrInvalidToken, 503
+// for ErrUnavailable, 400 for an invalid argument, and 500 for anything else. If the cluster refuses this service's own
+// credentials, that is 500 and not 401: logging in again would not help the user.
+func HTTPStatus(err error) int {
+	e, ok := errors.AsType[*Error](err)
+	switch {
+	case err == nil:
+		return http.StatusOK
+	case errors.Is(err, ErrInvalidToken), errors.Is(err, errNoToken):
+		return http.StatusUnauthorized
+	case errors.Is(err, ErrUnavailable):
+		return http.StatusServiceUnavailable
+	case errors.Is(err, errUnclear), errors.Is(err, rpcclient.ErrInvalidArgument),
+		ok && e.Field != "" && !errors.Is(err, rpcclient.ErrPermissionDenied):
+		return http.StatusBadRequest
+	}
+	return http.StatusInternalServerError
 }
 
 // faults are the errors that stay until the caller, or an operator, changes something.

@@ -41,13 +41,14 @@ func Example() {
 	t := &exampleT{}
 	defer t.end()
 	kq := clienttest.New(t).Client(client.Config{Audience: "shop"}) // in a service: client.New(client.FromEnv())
+	defer kq.Close()
 
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /login", func(w http.ResponseWriter, r *http.Request) {
 		// Check the password here. Then:
 		token, err := kq.Issue(r.Context(), r.PostFormValue("user"), Profile{Plan: "pro"})
 		if err != nil {
-			http.Error(w, "try again", http.StatusServiceUnavailable)
+			http.Error(w, "cannot log you in", client.HTTPStatus(err))
 			return
 		}
 		http.SetCookie(w, kq.Cookie(token))
@@ -63,7 +64,7 @@ func Example() {
 	})))
 	mux.Handle("POST /logout", kq.Require(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := kq.Logout(r.Context(), client.FromContext(r.Context())); err != nil {
-			http.Error(w, "you may still be logged in: try again", http.StatusServiceUnavailable)
+			http.Error(w, "you may still be logged in: try again", client.HTTPStatus(err))
 			return
 		}
 		http.SetCookie(w, kq.Cookie(nil))
@@ -107,6 +108,7 @@ func ExampleClient_Renew() {
 	t := &exampleT{}
 	defer t.end()
 	kq, ctx := clienttest.New(t).Client(client.Config{}), t.Context()
+	defer kq.Close()
 
 	token, err := kq.Issue(ctx, "alice", nil, client.InSession("phone"))
 	if err != nil {
@@ -119,7 +121,7 @@ func ExampleClient_Renew() {
 		return
 	}
 	renew := func() {
-		switch _, err := kq.Renew(ctx, me, nil); {
+		switch _, err := kq.Renew(ctx, me, nil, client.KeepTTL()); {
 		case errors.Is(err, client.ErrInvalidToken):
 			fmt.Println("log in again")
 		case err != nil:
@@ -138,32 +140,44 @@ func ExampleClient_Renew() {
 	// log in again
 }
 
-// A page for everybody that greets those who are logged in. Who shows an invalid token gets the log-in page.
-func ExampleClient_Identify() {
+// A public page greets users who are logged in. After a logout on another device, it treats them as guests.
+func ExampleClient_Optional() {
 	t := &exampleT{}
 	defer t.end()
-	kq := clienttest.New(t).Client(client.Config{
-		Refuse: func(w http.ResponseWriter, r *http.Request, status int, _ error) {
-			if status == http.StatusServiceUnavailable {
-				http.Error(w, "try again", status) // nobody can tell now: log nobody out
-				return
-			}
-			http.Redirect(w, r, "/login", http.StatusSeeOther)
-		},
-	})
-	home := kq.Identify(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if me := client.FromContext(r.Context()); me != nil {
-			fmt.Fprintln(w, "hello,", me.User)
-			return
-		}
-		fmt.Fprintln(w, "hello, whoever you are")
-	}))
+	kq := clienttest.New(t).Client(client.Config{})
+	defer kq.Close()
 
-	b := browser{mux: home}
+	token, err := kq.Issue(t.Context(), "alice", nil)
+	if err != nil {
+		fmt.Println(err)
+	}
+	b := browser{mux: kq.Optional(http.HandlerFunc(greet)), cookie: kq.Cookie(token)}
 	b.send("GET", "/", nil)
-	b.cookie = &http.Cookie{Name: client.DefaultCookieName, Value: "made-up"}
-	b.send("POST", "/", nil)
+	if err := kq.RevokeUser(t.Context(), "alice"); err != nil {
+		fmt.Println(err)
+	}
+	b.send("GET", "/", nil)
 	// Output:
-	// GET /: 200 hello, whoever you are
-	// POST /: 303
+	// GET /: 200 hello, alice
+	// GET /: 200 hello, guest
+}
+
+func greet(w http.ResponseWriter, r *http.Request) {
+	if me := client.FromContext(r.Context()); me != nil {
+		fmt.Fprintln(w, "hello,", me.User)
+		return
+	}
+	fmt.Fprintln(w, "hello, guest")
+}
+
+// A unit test calls a handler as a user, without a cluster.
+func ExampleFakeUser() {
+	alice, err := client.FakeUser("alice", Profile{Plan: "pro"})
+	if err != nil {
+		fmt.Println(err)
+	}
+	ctx, w := client.NewContext(context.Background(), alice), httptest.NewRecorder()
+	greet(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
+	fmt.Print(w.Body)
+	// Output: hello, alice
 }

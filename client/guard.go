@@ -6,77 +6,90 @@ import (
 	"math"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
 
-// Require lets only requests with a valid token through to next, where FromContext returns the user. The token is in the header
-// "Authorization: Bearer", or in the cookie that Cookie makes. All others are refused as Config.Refuse says, with the header fields of
-// RFC 6750. An invalid cookie is deleted. It also works for the handlers of Connect and gRPC services.
-func (c *Client) Require(next http.Handler) http.Handler { return c.guard(next, true) }
-
-// Identify is Require, but also lets requests without a token through; FromContext returns nil for them. An invalid token is refused.
-func (c *Client) Identify(next http.Handler) http.Handler { return c.guard(next, false) }
-
-// Cookie returns the cookie that brings the token back with each request of the browser, until it expires; nil deletes the cookie. Scripts
-// cannot read it, and requests that other sites make have it only if they are links to follow. So let no GET request change anything.
+// Require passes only requests with a valid token to next, where FromContext returns the user. The token is in the
+// header "Authorization: Bearer", or in the cookie that Cookie makes. Other requests go to Config.Refuse, with the
+// response headers of RFC 6750. It also works for the handlers of Connect and gRPC services.
 //
-// Browsers ignore it without HTTPS, but for pages of this machine. Safari ignores it there too: for tests with it, set another CookieName
-// and the cookie's Secure to false.
-func (c *Client) Cookie(t *Token) *http.Cookie {
-	cookie := &http.Cookie{
-		Name: c.cfg.CookieName, Path: "/", MaxAge: -1, HttpOnly: true, Secure: true, SameSite: http.SameSiteLaxMode,
-	}
-	switch {
-	case t == nil:
-	case t.text.Empty(): // of an Issue or Renew that failed
-		return &http.Cookie{}
-	default:
-		cookie.Value, cookie.MaxAge = t.Reveal(), int(t.life.Seconds())
-	}
-	return cookie
+// A request with several tokens passes if at least one is valid and all valid ones belong to one user. A cookie with
+// an invalid token is deleted, unless a valid cookie has the same name. Cookies of other applications are ignored.
+func (c *Client) Require(next http.Handler) http.Handler {
+	return c.guard(next, func(error) bool { return false })
+}
+
+// Identify is like Require, but also passes requests without a token; FromContext returns nil for them. It refuses an
+// invalid token, which tells the caller of an API to log in again. For pages, use Optional.
+func (c *Client) Identify(next http.Handler) http.Handler {
+	return c.guard(next, func(err error) bool { return errors.Is(err, errNoToken) })
+}
+
+// Optional is for public pages, including the login page. It is like Require, but passes a request without a valid
+// token as a guest's: FromContext returns nil. If a token cannot be verified, the status is still 503, so that an
+// outage does not look like a logout.
+func (c *Client) Optional(next http.Handler) http.Handler {
+	return c.guard(next, func(err error) bool {
+		return errors.Is(err, errNoToken) || errors.Is(err, ErrInvalidToken) || errors.Is(err, errUnclear)
+	})
 }
 
 // verifiedKey is the key of the user in a request's context.
 type verifiedKey struct{}
 
-// FromContext returns the user whose token Require or Identify has verified; nil if the request had none.
+// NewContext returns a context for which FromContext returns v; nil is a guest. It is for your own middleware, and for
+// unit tests of handlers. Require, Identify and Optional do not trust it: they replace the user.
+func NewContext(ctx context.Context, v *Verified) context.Context {
+	return context.WithValue(ctx, verifiedKey{}, v)
+}
+
+// FromContext returns the user that Require, Identify, Optional or NewContext has stored; nil for a guest.
 func FromContext(ctx context.Context) *Verified {
 	v, _ := ctx.Value(verifiedKey{}).(*Verified)
 	return v
 }
 
-func (c *Client) guard(next http.Handler, required bool) http.Handler {
+func (c *Client) guard(next http.Handler, isGuest func(error) bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var v *Verified
-		token, err := c.token(r)
-		if err == nil {
-			v, err = c.Verify(r.Context(), token)
-		}
-		if err == nil || errors.Is(err, errNoToken) && !required {
-			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), verifiedKey{}, v))) // nil hides the user of an outer guard
+		if c.cfg.Preflight != nil && isPreflight(r) {
+			c.cfg.Preflight.ServeHTTP(w, r)
 			return
 		}
-		status := http.StatusUnauthorized
-		switch {
-		case errors.Is(err, errNoToken):
-			w.Header().Set("WWW-Authenticate", "Bearer")
-		case errors.Is(err, ErrInvalidToken):
-			w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token"`)
-		case errors.Is(err, errUnclear):
-			status = http.StatusBadRequest
-			w.Header().Set("WWW-Authenticate", `Bearer error="invalid_request"`)
-		default:
-			status = http.StatusServiceUnavailable
-			w.Header().Set("Retry-After", strconv.Itoa(retryAfter(err)))
-		}
-		if status != http.StatusServiceUnavailable && len(r.CookiesNamed(c.cfg.CookieName)) > 0 {
+		v, staleCookie, err := c.authenticate(r)
+		if staleCookie {
 			http.SetCookie(w, c.Cookie(nil))
+			w.Header().Set("Cache-Control", "no-store") // a shared cache would delete the cookies of other users
 		}
-		c.cfg.Refuse(w, r, status, err)
+		if err != nil && !isGuest(err) {
+			c.refuse(w, r, err)
+			return
+		}
+		next.ServeHTTP(w, r.WithContext(NewContext(r.Context(), v))) // nil hides the user of an outer guard
 	})
+}
+
+func isPreflight(r *http.Request) bool {
+	return r.Method == http.MethodOptions && r.Header.Get("Origin") != "" &&
+		r.Header.Get("Access-Control-Request-Method") != ""
+}
+
+func (c *Client) refuse(w http.ResponseWriter, r *http.Request, err error) {
+	status := http.StatusUnauthorized
+	switch {
+	case errors.Is(err, ErrInvalidToken):
+		w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token"`)
+	case errors.Is(err, errNoToken):
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	case errors.Is(err, errUnclear):
+		status = http.StatusBadRequest
+		w.Header().Set("WWW-Authenticate", `Bearer error="invalid_request"`)
+	default:
+		status = http.StatusServiceUnavailable
+		w.Header().Set("Retry-After", strconv.Itoa(retryAfter(err)))
+	}
+	c.cfg.Refuse(w, r, status, err)
 }
 
 // retryAfter returns in how many seconds a failed verification can be tried again.
@@ -85,62 +98,4 @@ func retryAfter(err error) int {
 		return int(min(max(1, math.Ceil(time.Until(e.RetryAt).Seconds())), 60))
 	}
 	return 1
-}
-
-var (
-	errNoToken = errors.New("the request has no token")
-	errUnclear = errors.New("the request has a malformed Authorization header, or more than one token")
-)
-
-// token returns the only token of a request.
-func (c *Client) token(r *http.Request) (string, error) {
-	var tokens []string
-	for _, header := range r.Header.Values("Authorization") {
-		token, ok := bearerToken(header)
-		if !ok {
-			return "", errUnclear
-		}
-		tokens = append(tokens, token)
-	}
-	if len(tokens) > 1 {
-		return "", errUnclear
-	}
-	for _, cookie := range r.CookiesNamed(c.cfg.CookieName) {
-		tokens = append(tokens, cookie.Value)
-	}
-	found := ""
-	for _, token := range tokens {
-		switch {
-		case token == "": // another scheme, or a deleted cookie
-		case found != "":
-			return "", errUnclear
-		default:
-			found = token
-		}
-	}
-	if found == "" {
-		return "", errNoToken
-	}
-	return found, nil
-}
-
-// bearerToken returns the token of an Authorization header; empty if the header is of another scheme. ok is false if the header is
-// not "SCHEME CREDENTIALS" with spaces between them (RFC 9110, 11.4), or has the scheme Bearer and no token (RFC 6750, 2.1).
-func bearerToken(header string) (token string, ok bool) {
-	scheme, credentials, _ := strings.Cut(header, " ")
-	credentials = strings.TrimLeft(credentials, " ")
-	switch {
-	case !consistsOf(scheme, "!#$%&'*+-.^_`|~") || credentials == "":
-		return "", false
-	case strings.EqualFold(scheme, "Bearer"):
-		return credentials, consistsOf(strings.TrimRight(credentials, "="), "-._~+/")
-	}
-	return "", true
-}
-
-// consistsOf reports whether s is not empty and has only ASCII letters, digits and the given marks.
-func consistsOf(s, marks string) bool {
-	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return !strings.ContainsRune(marks, r) && (r < '0' || r > '9') && (r < 'A' || r > 'Z') && (r < 'a' || r > 'z')
-	})
 }

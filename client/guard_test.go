@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -69,11 +70,8 @@ func TestOnlyRequestsWithAValidTokenArePassedOn(t *testing.T) {
 		{name: "a revoked cookie", cookies: []string{revoked}, status: 401, challenge: invalid},
 		{name: "nonsense", headers: []string{"Bearer nonsense"}, status: 401, challenge: invalid},
 		{name: "too long", headers: []string{"Bearer " + strings.Repeat("a", 9000)}, status: 401, challenge: invalid},
-		{name: "empty", headers: []string{"Bearer"}, status: 400, challenge: unclear},
+		{name: "empty", headers: []string{"Bearer"}, status: 401, challenge: "Bearer"},
 		{name: "two words", headers: []string{"Bearer a b"}, status: 400, challenge: unclear},
-		{name: "two headers", headers: []string{"Bearer " + valid, "Bearer " + valid}, status: 400, challenge: unclear},
-		{name: "two cookies", cookies: []string{valid, revoked}, status: 400, challenge: unclear},
-		{name: "a cookie and a header", cookies: []string{valid}, headers: []string{"Bearer " + valid}, status: 400, challenge: unclear},
 	} {
 		for name, guard := range map[string]func(http.Handler) http.Handler{"Require": kq.Require, "Identify": kq.Identify} {
 			status, challenge, user := c.status, c.challenge, c.user
@@ -87,7 +85,7 @@ func TestOnlyRequestsWithAValidTokenArePassedOn(t *testing.T) {
 			}
 			guard(whoami).ServeHTTP(w, r)
 			deleted := len(w.Result().Cookies()) == 1 && w.Result().Cookies()[0].MaxAge < 0
-			if deleted != (status != 200 && len(c.cookies) > 0) {
+			if deleted != slices.Contains(c.cookies, revoked) {
 				t.Errorf("%s, %s: the answer sets the cookies %v", name, c.name, w.Result().Cookies())
 			}
 			if w.Code != status || w.Header().Get("WWW-Authenticate") != challenge || status == 200 && w.Body.String() != user {
@@ -105,7 +103,9 @@ func TestOnlyARequestWithoutATokenIsAnonymous(t *testing.T) {
 		"Basic YTpi": 200, "Digest username=\"a\", realm=\"b c\"": 200, "Negotiate YII=": 200, "DPoP " + token: 200,
 		"Bearer " + token: 401, "BEARER   " + token: 401, // the node says that it is invalid
 
-		"": 400, " ": 400, "Bearer": 400, "Bearer ": 400, "Bearer =": 400, "Basic": 400,
+		"": 200, " ": 200, "Bearer": 200, "Bearer ": 200, "Bearer null": 200, "Bearer None": 200, "undefined": 200,
+
+		"Bearer =": 400, "Basic": 400,
 		"Bearer\t" + token: 400, "Bearer \t" + token: 400, "Bearer\u00a0" + token: 400, "Bearer" + token: 400, token: 400,
 		"Bearer:" + token: 400, "Bearer: " + token: 400, "Bearer=" + token: 400, "\"Bearer\" " + token: 400, " Bearer " + token: 400,
 		"Bearer " + token + " ": 400, "Bearer " + token + ", Basic YTpi": 400, "Bearer \"" + token + "\"": 400, "Bearer a=b": 400,
@@ -154,12 +154,15 @@ func TestWithoutNodesNobodyIsLoggedOut(t *testing.T) {
 	kq := cluster.Client(client.Config{})
 	cookie := token(t, kq, "alice")
 	cluster.Stop(0)
-	for name, guard := range map[string]func(http.Handler) http.Handler{"Require": kq.Require, "Identify": kq.Identify} {
+	for name, guard := range map[string]func(http.Handler) http.Handler{"Require": kq.Require, "Identify": kq.Identify, "Optional": kq.Optional} {
 		r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
 		r.Header.Set("Cookie", client.DefaultCookieName+"="+cookie)
 		guard(whoami).ServeHTTP(w, r)
 		if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") != "1" || w.Header().Get("WWW-Authenticate") != "" {
 			t.Errorf("%s: %d, %v", name, w.Code, w.Header())
+		}
+		if cookie := w.Header().Get("Set-Cookie"); cookie != "" {
+			t.Errorf("%s sets the cookie %s", name, cookie)
 		}
 		if strings.Contains(w.Body.String(), "127.0.0.1") {
 			t.Errorf("%s shows the nodes' addresses: %s", name, w.Body)

@@ -19,7 +19,7 @@ type Session struct {
 func (c *Client) Sessions(ctx context.Context, user string) ([]Session, error) {
 	res, err := c.nodes.Sessions(ctx, &v1.SessionsRequest{User: user})
 	if err != nil {
-		return nil, explained("Sessions", err)
+		return nil, c.log.record(ctx, explained("Sessions", err))
 	}
 	all := make([]Session, len(res.GetSessions()))
 	for i, s := range res.GetSessions() {
@@ -31,11 +31,18 @@ func (c *Client) Sessions(ctx context.Context, user string) ([]Session, error) {
 // Logout ends the session of a verified token, also the unnamed one. Once it has returned nil, nobody accepts a token of that
 // session. That is usually at once; for some seconds after a node has crashed or was cut off, it takes up to 10 s. After an error the session
 // may have ended or not: say so, and try again.
+//
+// If v comes from a request with valid tokens of several sessions, all of them end: the browser would stay logged in.
 func (c *Client) Logout(ctx context.Context, v *Verified) error {
-	switch err := v.check(); {
-	case err != nil:
+	if err := v.check(); err != nil {
 		return err
-	case v.Session != "":
+	}
+	if v.other != nil {
+		if err := c.Logout(ctx, v.other); err != nil {
+			return err
+		}
+	}
+	if v.Session != "" {
 		return c.RevokeSession(ctx, v.User, v.Session)
 	}
 	return c.revoke(ctx, "Logout", &v1.RevokeRequest{User: v.User, Unnamed: true})
@@ -56,5 +63,5 @@ func (c *Client) RevokeUser(ctx context.Context, user string) error {
 
 func (c *Client) revoke(ctx context.Context, op string, req *v1.RevokeRequest) error {
 	_, err := c.nodes.Revoke(ctx, req)
-	return explained(op, err)
+	return c.log.record(ctx, explained(op, err))
 }

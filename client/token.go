@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -35,8 +36,8 @@ type IssueOption func(*v1.IssueRequest)
 // would like to read in a list: rand.Text() + " Firefox on Linux".
 func InSession(id string) IssueOption { return func(r *v1.IssueRequest) { r.Session = id } }
 
-// WithTTL sets the token's lifetime, in whole seconds, rounded up. By default, and with 0, it is the cluster's defaultTtl, 15 minutes unless
-// changed. It can be from minTtl to maxTtl, 1 s to 24 hours unless changed: a user who does nothing for so long has to log in again.
+// WithTTL sets the token's lifetime, in whole seconds, rounded up. By default, and with 0, it is the cluster's
+// default-ttl, 15 minutes unless changed. It can be from min-ttl to max-ttl, 1 s to 24 hours unless changed.
 func WithTTL(d time.Duration) IssueOption {
 	return func(r *v1.IssueRequest) {
 		if r.Ttl = nil; d != 0 {
@@ -45,40 +46,88 @@ func WithTTL(d time.Duration) IssueOption {
 	}
 }
 
-// Issue makes a token for a user whom the caller has authenticated. claims is a struct or a map with what the token says about the user, at
-// most about 2 KB of JSON; nil for nothing. Everybody who has the token can read it. It cannot have the names iss, sub, sid, aud, exp, nbf,
-// iat and jti.
+// KeepTTL makes Renew give the new token the lifetime of the present one, to within a second. It overrides WithTTL.
+// Issue ignores it.
+func KeepTTL() IssueOption { return func(r *v1.IssueRequest) { r.RenewsKeyId = keepTTLMark } }
+
+// keepTTLMark is how KeepTTL marks a request, which has no field for it. It is never sent.
+var keepTTLMark = new(string)
+
+// Issue makes a token for a user whom the caller has authenticated. claims is a struct or a map, at most about 2 KB of
+// JSON; nil for none. Anyone who has the token can read them. The cluster sets iss, sub, sid, aud, exp, nbf, iat and
+// jti. They are refused in claims, except that a complete set from Claims or AllClaims is ignored.
 func (c *Client) Issue(ctx context.Context, user string, claims any, options ...IssueOption) (*Token, error) {
-	return c.issue(ctx, "Issue", claims, options, func(r *v1.IssueRequest) { r.User = user })
+	req, _, err := newIssueRequest(c.cfg.Audience, claims, options, nil)
+	if err != nil {
+		return &Token{}, explained("Issue", err)
+	}
+	req.User = user
+	token, err := c.issue(ctx, "Issue", req)
+	return token, c.log.record(ctx, err)
 }
 
-// Renew makes the next token of a user who is active, for the session of the present one, which stays valid until it expires. It needs the
-// claims and options again. It returns ErrInvalidToken if the session has ended: a renewal cannot undo a log-out.
+// Renew makes the next token for the session of the present one, which stays valid until it expires. It needs the
+// claims again, and accepts what Claims or AllClaims has decoded. Without KeepTTL or WithTTL, the new token has the
+// cluster's default lifetime. It returns ErrInvalidToken if the session has ended: a renewal cannot undo a logout.
 func (c *Client) Renew(ctx context.Context, v *Verified, claims any, options ...IssueOption) (*Token, error) {
 	if err := v.check(); err != nil {
 		return &Token{}, err
 	}
-	return c.issue(ctx, "Renew", claims, options, func(r *v1.IssueRequest) { r.User, r.Session, r.RenewsKeyId = v.User, v.Session, &v.keyID })
+	req, keepTTL, err := newIssueRequest(c.cfg.Audience, claims, options, v)
+	if err != nil {
+		return &Token{}, explained("Renew", err)
+	}
+	req.User, req.Session, req.RenewsKeyId = v.User, v.Session, &v.keyID
+	likely, other := v.ttl()
+	if keepTTL {
+		req.Ttl = durationpb.New(likely)
+	}
+	token, err := c.issue(ctx, "Renew", req)
+	if e, ok := errors.AsType[*Error](err); ok && keepTTL && e.Field == "ttl" { // perhaps one second beyond a limit
+		req.Ttl = durationpb.New(other)
+		token, err = c.issue(ctx, "Renew", req)
+	}
+	return token, c.log.record(ctx, err)
+}
+
+// ttl returns the two lifetimes that the token can have been issued with. The cluster rounds iat down and exp up, which
+// adds a second unless it issues on a full second. Preferring a round value keeps repeated renewals from drifting.
+func (v *Verified) ttl() (likely, other time.Duration) {
+	span := v.ExpiresAt.Sub(v.IssuedAt)
+	shorter := max(span-time.Second, time.Second)
+	if span%(10*time.Second) == 0 {
+		return span, shorter
+	}
+	return shorter, span
+}
+
+// newIssueRequest returns a request without a user. renews is the token to renew, or nil.
+func newIssueRequest(
+	audience string, claims any, options []IssueOption, renews *Verified,
+) (req *v1.IssueRequest, keepTTL bool, err error) {
+	req = &v1.IssueRequest{}
+	if audience != "" {
+		req.Audience = []string{audience}
+	}
+	for _, option := range options {
+		option(req)
+	}
+	if keepTTL = req.RenewsKeyId == keepTTLMark; keepTTL {
+		req.RenewsKeyId = nil
+	}
+	if claims == nil {
+		return req, keepTTL, nil
+	}
+	if req.Claims, err = rpcclient.Claims(claims); err != nil {
+		return nil, false, err
+	}
+	return req, keepTTL, dropCopied(req.GetClaims().GetFields(), renews)
 }
 
 // maxCookie is how many bytes the name and the value of a cookie can have together. Browsers drop larger ones without a word.
 const maxCookie = 4096
 
-func (c *Client) issue(ctx context.Context, op string, claims any, options []IssueOption, whom func(*v1.IssueRequest)) (*Token, error) {
-	req := &v1.IssueRequest{}
-	if c.cfg.Audience != "" {
-		req.Audience = []string{c.cfg.Audience}
-	}
-	for _, option := range options {
-		option(req)
-	}
-	whom(req)
-	if claims != nil {
-		var err error
-		if req.Claims, err = rpcclient.Claims(claims); err != nil {
-			return &Token{}, explained(op, err)
-		}
-	}
+func (c *Client) issue(ctx context.Context, op string, req *v1.IssueRequest) (*Token, error) {
 	res, err := c.nodes.Issue(ctx, req)
 	if err != nil {
 		return &Token{}, explained(op, err)

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -15,8 +14,8 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// Verified is a user whose token was valid when it was verified. Only Verify, and FromContext after Require or Identify, return one that
-// can be renewed or logged out.
+// Verified is a user whose token was valid when it was verified. Renew and Logout accept only one that comes from Verify
+// or from the middleware.
 type Verified struct {
 	User string
 	// Session is the id of the session; empty for the unnamed session.
@@ -27,36 +26,14 @@ type Verified struct {
 	keyID string
 	// payload is the token's middle part, as the token has it; empty if Verify has not made this value.
 	payload secret.Text
+	// other links the user's other sessions for which the same request had valid tokens.
+	other *Verified
 }
 
-// Claims decodes what the token says about the user, which is what Issue got, with encoding/json. Integers are exact in fields of an
-// integer type. In maps, and in values of type any, numbers are json.Number.
-func (v *Verified) Claims(into any) error {
-	if err := v.check(); err != nil {
-		return err
-	}
-	var claims map[string]json.RawMessage
-	if err := decode(v.payload, &claims); err != nil {
-		return err
-	}
-	for _, name := range []string{"iss", "sub", "sid", "aud", "exp", "nbf", "iat", "jti"} {
-		delete(claims, name)
-	}
-	text, err := json.Marshal(claims)
-	if err != nil {
-		return err
-	}
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber()
-	if err := d.Decode(into); err != nil {
-		return fmt.Errorf("decode the token's claims into %T: %w", into, err)
-	}
-	return nil
-}
-
+// check refuses a user that Verify has not returned.
 func (v *Verified) check() error {
-	if v == nil || v.payload.Empty() {
-		return refused("verified", "it is nil, or made by hand: use what Verify or FromContext has returned")
+	if v == nil || v.keyID == "" {
+		return refused("verified", "it is nil, fake, or made by hand: use what Verify or FromContext has returned")
 	}
 	return nil
 }
@@ -88,7 +65,7 @@ func (c *Client) verify(ctx context.Context, token string, v *Verified) (*Verifi
 	res, err := c.batcher.verify(ctx, token)
 	switch {
 	case err != nil:
-		return nil, explained("Verify", err)
+		return nil, c.log.record(ctx, explained("Verify", err))
 	case !res.GetValid():
 		return nil, invalid(res.GetReason())
 	}
@@ -101,7 +78,8 @@ func (c *Client) verify(ctx context.Context, token string, v *Verified) (*Verifi
 		Session string `json:"sid"`
 	}
 	if decode(v.payload, &of) != nil || of.User != v.User || of.Session != v.Session || v.keyID == "" {
-		return nil, &Error{kind: ErrUnavailable, cause: errors.New("the verdict is about another token: does a proxy mix up answers?")}
+		cause := errors.New("the verdict is about another token: does a proxy mix up answers?")
+		return nil, c.log.record(ctx, &Error{kind: ErrUnavailable, cause: cause})
 	}
 	c.memory.keep(token, v, res.GetKept())
 	return v, nil

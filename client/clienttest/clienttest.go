@@ -3,7 +3,8 @@
 //
 //	kq := clienttest.New(t).Client(client.Config{Audience: "shop"})
 //
-// NewCluster starts several nodes. A test can stop and start them, to see how its service reacts.
+// NewCluster starts several nodes. A test can stop and start them, to see how its service reacts. NewWith takes
+// the cluster's settings. For a unit test of a handler, client.FakeUser needs no cluster.
 //
 // The cluster uses the real time: a token is valid for at least a second.
 package clienttest
@@ -43,17 +44,27 @@ func NewCluster(t testing.TB, nodes int) *Cluster {
 	if nodes < 1 {
 		t.Fatalf("clienttest: a cluster of %d nodes", nodes)
 	}
+	return NewWith(t, Settings{Nodes: nodes})
+}
+
+// NewWith starts a cluster with settings, such as a longer MaxTTL. The test's cleanup stops it.
+func NewWith(t testing.TB, settings Settings) *Cluster {
+	t.Helper()
+	if settings.Nodes < 0 {
+		t.Fatalf("clienttest: Settings.Nodes is %d: it must not be negative", settings.Nodes)
+	}
+	settings.Nodes = max(settings.Nodes, 1)
 	c := &Cluster{t: t}
 	keyring, err := seal.NewKeyring()
 	c.must("make a keyring", err)
 	c.keyring = keyring
 	t.Cleanup(c.end)
-	for i := range nodes {
+	for i := range settings.Nodes {
 		m := newMember(fmt.Sprintf("n%d", i+1))
 		c.members = append(c.members, m)
 		c.must("listen", m.listen())
 	}
-	c.must("found the cluster", found(c.members, keyring))
+	c.must("found the cluster", found(c.members, keyring, settings.state()))
 	for _, m := range c.members {
 		c.must("start "+m.name, m.start(keyring))
 	}

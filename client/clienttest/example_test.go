@@ -37,6 +37,7 @@ func Example() {
 
 	cluster := clienttest.NewCluster(t, 3)
 	kq := cluster.Client(client.Config{Audience: "shop"})
+	defer kq.Close()
 	service := kq.Require(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "the cart of %s", client.FromContext(r.Context()).User)
 	}))

@@ -23,8 +23,8 @@ const (
 
 // found writes a snapshot for each member, of a cluster that has all of them as members. Founding and joining as usual would take
 // seconds.
-func found(members []*member, keyring *seal.Keyring) error {
-	state, err := foundedState(members, keyring)
+func found(members []*member, keyring *seal.Keyring, settings fsm.Settings) error {
+	state, err := foundedState(members, keyring, settings)
 	if err != nil {
 		return err
 	}
@@ -63,14 +63,12 @@ func configuration(members []*member) (c raft.Configuration) {
 }
 
 // foundedState returns the state of a new cluster.
-func foundedState(members []*member, keyring *seal.Keyring) (raft.FSMSnapshot, error) {
+func foundedState(members []*member, keyring *seal.Keyring, settings fsm.Settings) (raft.FSMSnapshot, error) {
 	id := uuid.NewString()
 	check, err := keyring.Prove(purpose, id)
 	if err != nil {
 		return nil, err
 	}
-	settings := fsm.DefaultSettings()
-	settings.WantedVoters = max(settings.WantedVoters, len(members)-1+len(members)%2)
 	entry := fsm.Entry{Commands: []fsm.Command{{Op: fsm.Found{ClusterID: id, Settings: settings, KeyringCheck: check}}}}
 	for _, m := range members {
 		entry.Commands = append(entry.Commands, fsm.Command{Op: fsm.PutMember{Member: fsm.Member{

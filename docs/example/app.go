@@ -30,7 +30,7 @@ type app struct {
 // newApp returns the service. The caller closes its client.
 func newApp(cfg client.Config, users *users, log *slog.Logger) (*app, error) {
 	a := &app{users: users, log: log, renewAfter: time.Minute}
-	cfg.Audience, cfg.Refuse = audience, a.refuse
+	cfg.Audience, cfg.Refuse, cfg.Logger = audience, a.refuse, log
 	var err error
 	a.kq, err = client.New(cfg)
 	return a, err
@@ -38,7 +38,7 @@ func newApp(cfg client.Config, users *users, log *slog.Logger) (*app, error) {
 
 func (a *app) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /login", a.kq.Identify(http.HandlerFunc(a.logInPage)))
+	mux.Handle("GET /login", a.kq.Optional(http.HandlerFunc(a.logInPage)))
 	mux.HandleFunc("POST /login", a.logIn)
 	mux.Handle("GET /{$}", a.kq.Require(a.renew(a.home)))
 	mux.Handle("POST /logout", a.kq.Require(http.HandlerFunc(a.logOut)))
@@ -96,7 +96,7 @@ func (a *app) endOldSession(r *http.Request) {
 func (a *app) renew(next http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if me := client.FromContext(r.Context()); time.Since(me.IssuedAt) > a.renewAfter {
-			switch token, err := a.kq.Renew(r.Context(), me, nil); {
+			switch token, err := a.kq.Renew(r.Context(), me, nil, client.KeepTTL()); {
 			case errors.Is(err, client.ErrInvalidToken): // the session has just been logged out
 				http.SetCookie(w, a.kq.Cookie(nil))
 				http.Redirect(w, r, "/login?out", http.StatusSeeOther)
@@ -148,7 +148,7 @@ func (a *app) refuse(w http.ResponseWriter, r *http.Request, status int, err err
 	switch {
 	case status == http.StatusServiceUnavailable: // nobody can say now whether the user is logged in
 		a.fail(w, r, "see whether you are logged in", err)
-	case errors.Is(err, client.ErrInvalidToken), status == http.StatusBadRequest: // 400: there are two cookies
+	case errors.Is(err, client.ErrInvalidToken), status == http.StatusBadRequest: // 400: cookies of two users
 		http.Redirect(w, r, "/login?out", http.StatusSeeOther)
 	default:
 		http.Redirect(w, r, "/login", http.StatusSeeOther)

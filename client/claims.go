@@ -1,0 +1,103 @@
+package client
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+)
+
+// registered has the names of the claims that the cluster sets.
+var registered = []string{"iss", "sub", "sid", "aud", "exp", "nbf", "iat", "jti"}
+
+// Claims decodes the claims that Issue got, with encoding/json. Integers are exact in fields of an integer type. In
+// maps, and in values of type any, numbers are json.Number. The result can be passed to Renew.
+//
+// The claims types of golang-jwt also get the registered claims, such as sub and exp. So does any struct without an
+// UnmarshalJSON method, in the fields whose name and type fit. For a plain map with them, use AllClaims.
+func (v *Verified) Claims(into any) error {
+	if takesRegistered(into) && v.AllClaims(into) == nil {
+		return nil
+	}
+	return v.decodeClaims(into, registered)
+}
+
+// AllClaims is like Claims, but always includes the registered claims: iss, sub, exp, nbf, iat, jti, and sid and aud if
+// the token has them. aud is a string, or a list if there are several audiences.
+func (v *Verified) AllClaims(into any) error { return v.decodeClaims(into, nil) }
+
+func takesRegistered(into any) bool {
+	switch into.(type) {
+	case interface{ GetSubject() (string, error) }: // jwt.Claims, without the dependency
+		return true
+	case nil, json.Unmarshaler:
+		return false
+	}
+	t := reflect.TypeOf(into)
+	for t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.Kind() == reflect.Struct
+}
+
+func (v *Verified) decodeClaims(into any, without []string) error {
+	if v == nil || v.payload.Empty() {
+		return refused("verified", "it is nil, or made by hand: use the result of Verify, FromContext or FakeUser")
+	}
+	var claims map[string]json.RawMessage
+	if err := decode(v.payload, &claims); err != nil {
+		return err
+	}
+	for _, name := range without {
+		delete(claims, name)
+	}
+	text, err := json.Marshal(claims)
+	if err != nil {
+		return err
+	}
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	if err := d.Decode(into); err != nil {
+		return fmt.Errorf("decode the token's claims into %T: %w", into, err)
+	}
+	return nil
+}
+
+// dropCopied removes the registered claims that were read from a token, since the cluster sets them anew. Those that
+// the caller has set stay, and the cluster refuses them by name. renews is nil for Issue.
+func dropCopied(claims map[string]*structpb.Value, renews *Verified) error {
+	var old structpb.Struct
+	if renews != nil {
+		if err := decode(renews.payload, &old); err != nil {
+			return err
+		}
+	}
+	ofAnother := isFromToken(claims) && !sameClaim(claims["jti"], old.GetFields()["jti"])
+	for _, name := range registered {
+		if ofAnother || renews != nil && sameClaim(claims[name], old.GetFields()[name]) {
+			delete(claims, name)
+		}
+	}
+	return nil
+}
+
+// isFromToken reports whether claims has the complete set of registered claims, as a cluster writes it.
+func isFromToken(claims map[string]*structpb.Value) bool {
+	const tokenIDLen = 22
+	return claims["iss"] != nil && claims["sub"] != nil && claims["exp"] != nil && claims["iat"] != nil &&
+		proto.Equal(claims["iat"], claims["nbf"]) && len(claims["jti"].GetStringValue()) == tokenIDLen
+}
+
+// sameClaim reports whether a value is a token's claim, decoded and encoded again. original is nil if it has none.
+func sameClaim(value, original *structpb.Value) bool {
+	if original == nil {
+		return value.AsInterface() == nil || value.AsInterface() == ""
+	}
+	if list := value.GetListValue().GetValues(); len(list) == 1 { // golang-jwt writes one audience as a list
+		value = list[0]
+	}
+	return proto.Equal(value, original)
+}

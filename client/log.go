@@ -1,0 +1,45 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// logInterval is the minimum time between two log lines of one kind.
+const logInterval = 10 * time.Second
+
+// failureLog logs failed calls. Each kind has its own throttle, so that users' bad input cannot hide an outage.
+type failureLog struct {
+	logger                       *slog.Logger
+	unavailable, invalid, denied rate.Sometimes
+}
+
+func newFailureLog(logger *slog.Logger) *failureLog {
+	l := &failureLog{logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
+	l.unavailable.Interval, l.invalid.Interval, l.denied.Interval = logInterval, logInterval, logInterval
+	return l
+}
+
+// record logs err if an operator may have to act, and returns it.
+func (l *failureLog) record(ctx context.Context, err error) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return err
+	}
+	switch HTTPStatus(err) {
+	case http.StatusServiceUnavailable:
+		l.unavailable.Do(func() { l.logger.WarnContext(ctx, "keyquorum: the cluster is unavailable", "error", err) })
+	case http.StatusBadRequest:
+		l.invalid.Do(func() { l.logger.WarnContext(ctx, "keyquorum: a call has an invalid argument", "error", err) })
+	case http.StatusInternalServerError:
+		l.denied.Do(func() {
+			l.logger.ErrorContext(ctx, "keyquorum: a call was refused: check credentials and settings", "error", err)
+		})
+	}
+	return err
+}
