@@ -84,5 +84,6 @@ func (all credentials) staleCookie() (stale bool) {
 
 // isForeign reports whether a node found that the token is another application's.
 func (c *credential) isForeign() bool {
-	return errors.Is(c.err, rpcclient.Reason(v1.VerifyResponse_AUDIENCE_MISMATCH))
+	return errors.Is(c.err, rpcclient.Reason(v1.VerifyResponse_AUDIENCE_MISMATCH)) ||
+		errors.Is(c.err, rpcclient.Reason(v1.VerifyResponse_MALFORMED)) && !hasTokenHeader(c.token)
 }

@@ -24,22 +24,24 @@ type credential struct {
 // credentials are the different tokens of a request, those from headers first.
 type credentials []credential
 
-// credentialsOf returns the tokens to verify, at least one. An Authorization header that has no Keyquorum token counts
-// only if there is nothing else, so that its sender learns what is wrong.
+// credentialsOf returns the tokens to verify, at least one. A value that does not look like a Keyquorum token counts
+// only if there is nothing better, and is then left to Verify: nodes decide what a token is.
 func credentialsOf(r *http.Request, cookieName string) (credentials, error) {
 	var all credentials
-	var unknown string
+	var unknown credential
 	bearers, err := bearerTokens(r.Header.Values("Authorization"))
 	for _, token := range bearers {
 		if hasTokenHeader(token) {
 			all = all.with(credential{token: token, inHeader: true})
 		} else {
-			unknown = token
+			unknown = credential{token: token, inHeader: true}
 		}
 	}
 	for _, cookie := range r.CookiesNamed(cookieName) {
 		if hasTokenHeader(cookie.Value) {
 			all = all.with(credential{token: cookie.Value, inCookie: true})
+		} else if unknown.token == "" && wellFormed(cookie.Value) {
+			unknown = credential{token: cookie.Value, inCookie: true}
 		}
 	}
 	switch {
@@ -47,8 +49,8 @@ func credentialsOf(r *http.Request, cookieName string) (credentials, error) {
 		return nil, errTooMany
 	case len(all) > 0:
 		return all, nil
-	case unknown != "" && err == nil:
-		return credentials{{token: unknown, inHeader: true}}, nil
+	case unknown.token != "" && err == nil:
+		return credentials{unknown}, nil
 	}
 	return nil, cmp.Or(err, errNoToken)
 }
@@ -63,7 +65,7 @@ func (all credentials) with(next credential) credentials {
 	return all
 }
 
-// hasTokenHeader reports whether s begins with the only JWT header that a cluster writes and accepts.
+// hasTokenHeader reports whether s begins with the JWT header that clusters write.
 func hasTokenHeader(s string) bool {
 	const start, keyIDLen, end = `{"alg":"HS256","kid":"`, 22, `","typ":"JWT"}`
 	var header [len(start) + keyIDLen + len(end)]byte
