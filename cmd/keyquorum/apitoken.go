@@ -9,19 +9,21 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/token"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 type apiTokenCommand struct {
 	Show   apiTokensCommand      `cmd:"" name:" " default:"withargs" hidden:""`
-	Create apiTokenCreateCommand `cmd:"" example:"api-token create --role issuer,verifier --ttl 2160h --name shop" help:"Make an API token, and print only it. It is not shown again. Whoever has it can do what its roles allow."`
+	Create apiTokenCreateCommand `cmd:"" example:"api-token create --role issuer,verifier --ttl 90d --name shop" help:"Make an API token, and print only it. It is not shown again. Whoever has it can do what its roles allow."`
 	Revoke apiTokenRevokeCommand `cmd:"" example:"api-token revoke 7k2mvq4hzt5wbxca" help:"Revoke an API token. When it returns, no node accepts the token."`
 }
 
 type apiTokenCreateCommand struct {
 	Role []string      `required:"" percall:"" oneof:"verifier,issuer,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"What it can do: verifier, issuer, revoker, viewer, operator, auditor."`
-	TTL  time.Duration `name:"ttl" required:"" percall:"" min:"1s" never:"" placeholder:"2160h" help:"How long it is valid, or never if it does not expire."`
+	TTL  time.Duration `name:"ttl" required:"" percall:"" min:"1s" never:"" placeholder:"90d" help:"How long it is valid, or never if it does not expire."`
 	Name string        `percall:"" placeholder:"NAME" help:"What it is for."`
 
 	User       []string       `percall:"" sep:"none" placeholder:"USER" help:"Only for this user. Can be repeated."`
@@ -89,13 +91,17 @@ func limitsOf(l *v1.APIToken_Limits) string {
 }
 
 type apiTokenRevokeCommand struct {
-	ID      string `arg:"" help:"The part of the token between kq_ and the next _."`
+	ID      string `arg:"" help:"The part of the token between kq_ and the next _, or the whole token."`
 	AndMade bool   `percall:"" help:"Also revoke the API tokens that were made with it, and with those."`
 
 	cli.Cluster
 }
 
 func (c *apiTokenRevokeCommand) Run(ctx context.Context, s *cli.Session) error {
+	c.ID = token.Unwrap(c.ID)
+	if id, _, whole := identity.ParseAPIToken(c.ID); whole {
+		c.ID = id
+	}
 	res, err := c.revoke(ctx)
 	return s.Answer(res, err, func(out *cli.Printer) {
 		out.Printf("Revoked API token %s.\n", c.ID)

@@ -81,7 +81,7 @@ func TestFlagsOfAPITokenCreate(t *testing.T) {
 		t.Errorf("the request was %v", n.created)
 	}
 	wants(t, sh.must(2, "api-token", "create", "--role", "operator").errors, "missing flags: --ttl")
-	wants(t, sh.must(2, "api-token", "create", "--role", "operator", "--ttl", "ever").errors, `--ttl: "ever" is not a duration: write it like 90s, 15m or 1h30m, or never`)
+	wants(t, sh.must(2, "api-token", "create", "--role", "operator", "--ttl", "ever").errors, `--ttl: "ever" is not a duration: write it like 90s, 15m, 1h30m or 30d, or never`)
 	wants(t, sh.must(2, "issue", "ada", "--ttl", "never").errors, `--ttl: "never" is not a duration`)
 	wants(t, sh.must(0, "api-token").out, "made", "issuer,revoker", "--user ada --user-prefix customer: --audience shop --max-ttl 1m")
 }

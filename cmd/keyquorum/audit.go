@@ -25,6 +25,7 @@ type recordsCommand struct {
 
 func (c *recordsCommand) Run(ctx context.Context, s *cli.Session) error {
 	if c.From == 0 {
+		s.Ignored("with 0: the first record is 1", "from")
 		head, err := c.Client.AuditHead(ctx)
 		if err != nil {
 			return err

@@ -57,6 +57,7 @@ func (c *auditVerifyCommand) Run(ctx context.Context, s *cli.Session) error {
 	check := c.compareMembers
 	if c.Head != "" {
 		check = c.compareKept
+		s.Offline("with --head: no node is asked")
 	}
 	chain, err := check(ctx)
 	fault, found := errors.AsType[*auditFault](err)

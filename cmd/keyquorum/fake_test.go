@@ -260,9 +260,17 @@ func (s *shell) run(args ...string) result {
 func (s *shell) runContext(ctx context.Context, args ...string) result {
 	s.t.Helper()
 	var out, errors bytes.Buffer
-	env := func(name string) (string, bool) { v, ok := s.env[name]; return v, ok }
-	code := run(ctx, args, strings.NewReader(s.stdin), &out, &errors, env)
+	code := s.session(&out, &errors).Run(ctx, &commands{}, args)
 	return result{code, out.String(), errors.String()}
+}
+
+func (s *shell) session(stdout, stderr io.Writer) *cli.Session {
+	env := func(name string) (string, bool) { v, ok := s.env[name]; return v, ok }
+	session := cli.NewSession(strings.NewReader(s.stdin), stdout, stderr, env)
+	for name, value := range s.env {
+		session.Environ = append(session.Environ, name+"="+value)
+	}
+	return session
 }
 
 // must runs a command, checks its exit code, and returns its output.
@@ -276,7 +284,7 @@ func (s *shell) must(code int, args ...string) result {
 }
 
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env func(string) (string, bool)) int {
-	return cli.Run(ctx, &commands{}, args, stdin, stdout, stderr, env)
+	return cli.NewSession(stdin, stdout, stderr, env).Run(ctx, &commands{}, args)
 }
 
 // wants checks that text contains each of the parts.

@@ -36,6 +36,7 @@ func (c *healthCommand) Check() (faults []string) {
 }
 
 func (c *healthCommand) Run(ctx context.Context, s *cli.Session) error {
+	s.Ignored("here: probes need no API token", "api-token-file")
 	ctx, cancel := context.WithTimeout(ctx, c.Wait())
 	defer cancel()
 	// Without a proxy, even if the environment names one.
@@ -46,6 +47,9 @@ func (c *healthCommand) Run(ctx context.Context, s *cli.Session) error {
 		if !strings.Contains(c.Addr[0], "://") {
 			node = "https" + strings.TrimPrefix(node, "http")
 		}
+	}
+	if strings.HasPrefix(node, "http://") {
+		s.Ignored("with an http:// address", "tls-ca", "tls-cert", "tls-key")
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, node+"/readyz", http.NoBody)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
@@ -18,6 +19,7 @@ type initCommand struct {
 }
 
 func (c *initCommand) Run(ctx context.Context, s *cli.Session) error {
+	c.warnOfReplaced(s)
 	first, err := c.One(c.Addr[0], c.Cluster.Wait())
 	if err != nil {
 		return err
@@ -30,6 +32,9 @@ func (c *initCommand) Run(ctx context.Context, s *cli.Session) error {
 		res, err = first.Init(ctx, &v1.InitRequest{Settings: &c.given})
 		return err
 	})
+	if res.GetAlreadyFounded() && len(c.Settings) > 0 {
+		s.Warnf(`%s: has no effect on an existing cluster: see "keyquorum settings"`, strings.Join(c.Settings, " "))
+	}
 	err = s.Answer(res, err, func(out *cli.Printer) {
 		if res.GetAlreadyFounded() {
 			out.Printf("The node is in cluster %s already.\n", res.GetClusterId())

@@ -28,6 +28,9 @@ func (c *issueCommand) Run(ctx context.Context, s *cli.Session) error {
 		return err
 	}
 	res, err := c.Client.Issue(ctx, &v1.IssueRequest{User: c.User, Session: c.Session, Audience: c.Audience, Claims: claims, Ttl: wireDuration(c.TTL)})
+	for _, warning := range res.GetWarnings() {
+		s.Warnf("%s", warning)
+	}
 	return s.Answer(res, err, func(out *cli.Printer) { out.Printf("%s\n", res.GetToken()) })
 }
 

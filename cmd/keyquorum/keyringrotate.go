@@ -33,6 +33,8 @@ func (c *keyringRotateCommand) Run(ctx context.Context, s *cli.Session) error {
 	key := &v1.MasterKey{Id: id, State: v1.MasterKey_NEXT}
 	if c.Wait {
 		key, err = c.await(ctx, s, id)
+	} else {
+		s.Offline("without --wait: only the file is changed")
 	}
 	return s.Answer(key, err, func(out *cli.Printer) {
 		if c.Wait {

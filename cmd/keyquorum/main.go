@@ -49,5 +49,7 @@ func main() {
 	if err := harden(); err != nil {
 		fmt.Fprintln(os.Stderr, "keyquorum: warning: core dumps could not be disabled, and can contain keys and tokens:", err)
 	}
-	os.Exit(cli.Run(ctx, &commands{}, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.LookupEnv))
+	s := cli.NewSession(os.Stdin, os.Stdout, os.Stderr, os.LookupEnv)
+	s.Environ = os.Environ()
+	os.Exit(s.Run(ctx, &commands{}, os.Args[1:]))
 }

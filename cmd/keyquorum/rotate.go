@@ -8,15 +8,20 @@ import (
 )
 
 type rotateCommand struct {
-	User    string `arg:"" help:"Whose key."`
-	Session string `percall:"" placeholder:"ID" help:"The session. Default: the unnamed session."`
+	User    string   `arg:"" help:"Whose key."`
+	Session []string `percall:"" sep:"none" placeholder:"ID" help:"The session. Can be repeated. Default: the unnamed session."`
 
 	cli.Cluster
 }
 
 func (c *rotateCommand) Run(ctx context.Context, s *cli.Session) error {
-	res, err := c.Client.Rotate(ctx, &v1.RotateRequest{User: c.User, Session: c.Session})
-	return s.Answer(res, err, func(out *cli.Printer) {
-		out.Printf("%s: rotated; the new key is %s\n", cli.Exact(c.User), res.GetKeyId())
+	if len(c.Session) == 0 {
+		c.Session = []string{""}
+	}
+	return eachSession(s, c.Session, func(session string) error {
+		res, err := c.Client.Rotate(ctx, &v1.RotateRequest{User: c.User, Session: session})
+		return s.Answer(res, err, func(out *cli.Printer) {
+			out.Printf("%s: rotated; the new key is %s\n", cli.Exact(c.User), res.GetKeyId())
+		})
 	})
 }

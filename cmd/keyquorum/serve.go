@@ -82,6 +82,14 @@ func (c *serveCommand) Run(ctx context.Context, s *cli.Session) error {
 	if err != nil {
 		return err
 	}
+	for flag, n := range map[string]uint64{"snapshot-threshold": c.SnapshotThreshold, "trailing-logs": c.TrailingLogs} {
+		if n == 0 {
+			s.Warnf("--%s: 0 selects the Raft library's default: the smallest number is 1", flag)
+		}
+	}
+	if !c.Insecure && c.ProbeListen == "" {
+		s.Ignored("with TLS, except at --probe-listen", "allow-host")
+	}
 	log := c.logger(s.Err)
 	keyring, err := retry(ctx, log, "the provider of the master keyring", isUnavailable,
 		func() (*seal.Keyring, error) { return store.Load(ctx) })

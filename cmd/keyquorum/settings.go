@@ -8,14 +8,13 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
-	"github.com/keyquorum/keyquorum/rpc/jsoncodec"
 )
 
 // settingsArgs are settings of the cluster. Their names are those of the fields of v1.Settings, such as default-ttl for default_ttl.
@@ -24,51 +23,88 @@ type settingsArgs struct {
 	Settings []string `arg:"" optional:"" name:"name=value" help:"Settings to change, such as default-ttl=10m; \"keyquorum help settings\" explains them."`
 
 	given v1.Settings
+	// replaced has the names that were given with different values.
+	replaced []string
 }
 
 // Check is part of cli.Checker.
 func (a *settingsArgs) Check() (faults []string) {
 	for _, arg := range a.Settings {
-		name, text, ok := strings.Cut(arg, "=")
-		err := setSetting(&a.given, name, text)
-		if err == nil && !ok {
-			err = errors.New("has no value: write NAME=VALUE, or no name to see all settings")
-		}
-		if err != nil {
+		if err := a.set(arg); err != nil {
+			name, _, _ := strings.Cut(arg, "=")
 			faults = append(faults, name+": "+err.Error())
 		}
 	}
 	return faults
 }
 
-func setSetting(settings *v1.Settings, name, text string) error {
-	f := settings.ProtoReflect().Descriptor().Fields().ByName(protoreflect.Name(strings.ReplaceAll(name, "-", "_")))
+// set parses NAME=VALUE into given.
+func (a *settingsArgs) set(arg string) error {
+	name, text, hasValue := strings.Cut(arg, "=")
+	f := cli.ClusterSetting(strings.TrimSpace(name))
 	if f == nil {
 		var names []string
-		for _, s := range settingsOf(settings) {
+		for _, s := range settingsOf(&a.given) {
 			names = append(names, s[0])
 		}
 		return fmt.Errorf("is not a setting of the cluster: there are %s", strings.Join(names, ", "))
 	}
-	value := strconv.Quote(text)
-	switch f.Kind() {
-	case protoreflect.BoolKind:
-		value = text
-	case protoreflect.EnumKind:
-		value = strings.ToUpper(value)
-	case protoreflect.MessageKind:
-		d, err := cli.ParseDuration(text)
-		if err != nil {
-			return err
-		}
-		value = fmt.Sprintf(`"%.9fs"`, d.Seconds())
+	if !hasValue {
+		return errors.New("has no value: write NAME=VALUE, or no name to see all settings")
 	}
-	one := new(v1.Settings)
-	if jsoncodec.Unmarshal(fmt.Appendf(nil, "{%q:%s}", f.JSONName(), value), one) != nil {
-		return fmt.Errorf("%q is not a value for it", text)
+	value, err := parseSetting(f, text)
+	if err != nil {
+		return err
 	}
-	proto.Merge(settings, one)
+	given := a.given.ProtoReflect()
+	if given.Has(f) && !given.Get(f).Equal(value) {
+		a.replaced = append(a.replaced, name)
+	}
+	given.Set(f, value)
 	return nil
+}
+
+func parseSetting(f protoreflect.FieldDescriptor, text string) (protoreflect.Value, error) {
+	word, wanted := strings.TrimSpace(text), "text in UTF-8"
+	switch f.Kind() {
+	case protoreflect.MessageKind:
+		if f.Name() == "forget_after" && strings.EqualFold(word, "never") {
+			word = "0s"
+		}
+		d, err := cli.ParseDuration(word)
+		return protoreflect.ValueOfMessage(durationpb.New(d).ProtoReflect()), err
+	case protoreflect.BoolKind:
+		if on, err := cli.ParseBool(word); err == nil {
+			return protoreflect.ValueOfBool(on), nil
+		}
+		wanted = "true or false"
+	case protoreflect.EnumKind:
+		var names []string
+		for values, i := f.Enum().Values(), 1; i < values.Len(); i++ { // the first one means "not set"
+			name := strings.ToLower(string(values.Get(i).Name()))
+			if strings.EqualFold(name, word) {
+				return protoreflect.ValueOfEnum(values.Get(i).Number()), nil
+			}
+			names = append(names, name)
+		}
+		wanted = strings.Join(names, " or ")
+	case protoreflect.Uint32Kind:
+		if n, err := strconv.ParseUint(word, 10, 32); err == nil {
+			return protoreflect.ValueOfUint32(uint32(n)), nil
+		}
+		wanted = "a whole number"
+	case protoreflect.StringKind:
+		if utf8.ValidString(text) {
+			return protoreflect.ValueOfString(strings.TrimRight(text, "\r\n")), nil
+		}
+	}
+	return protoreflect.Value{}, fmt.Errorf("%q is not a value for it: write %s", text, wanted)
+}
+
+func (a *settingsArgs) warnOfReplaced(s *cli.Session) {
+	for _, name := range a.replaced {
+		s.Warnf("%s: takes one value, but was given several: only the last one counts", name)
+	}
 }
 
 // zeros are the parts of a duration such as 15m0s that say nothing.
@@ -117,6 +153,7 @@ leases=true: Whether services may verify tokens from their own memory.`
 }
 
 func (c *settingsCommand) Run(ctx context.Context, s *cli.Session) (err error) {
+	c.warnOfReplaced(s)
 	var settings *v1.Settings
 	if len(c.Settings) == 0 {
 		res, failed := c.Client.GetSettings(ctx)

@@ -107,7 +107,7 @@ func TestInvalidSettingsFilesAreRefused(t *testing.T) {
 		"\x00":                   "is not YAML",
 		"timeout: 5\n":           "is not a duration",
 		"timeout: 0s\n":          "is too short",
-		"json: yes\n":            "is neither true nor false",
+		"json: yep\n":            "is neither true nor false",
 		"addr: 127.0.0.1:99999n": "invalid port",
 	} {
 		r := (&shell{t: t}).must(2, "issue", "alice", "--config", settingsIn(t, text))

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +28,7 @@ import (
 type setupCommand struct {
 	Dir       string   `arg:"" help:"The folder to write to."`
 	Node      []string `sep:"none" percall:"" placeholder:"NAME=HOST,..." help:"A node, and the host names and addresses at which others reach it; the nodes use the first one. Repeat it for each node. Default: n1, n2 and n3 on this machine."`
+	Client    []string `sep:"none" percall:"" placeholder:"NAME=ROLE,..." help:"A client, such as gateway=verifier. It gets a folder like the operator's, with only these roles. Can be repeated."`
 	IfMissing bool     `percall:"" help:"Keep existing files, and make what is missing."`
 
 	cli.Format
@@ -35,18 +38,29 @@ func (c *setupCommand) Check() (faults []string) {
 	if c.Dir == "" {
 		faults = append(faults, "DIR: must not be empty")
 	}
-	seen := []string{rootFolder, operatorFolder}
+	seen := []string{rootFolder, operatorFolder, ".", ".."}
+	checkName := func(flag, name string) {
+		if err := identity.CheckName(name); err != nil {
+			faults = append(faults, flag+": the name "+err.Error())
+		}
+		if slices.Contains(seen, name) {
+			faults = append(faults, fmt.Sprintf("%s: the name %q is already used", flag, name))
+		}
+		seen = append(seen, name)
+	}
 	for _, n := range c.nodes() {
-		if err := identity.CheckName(n.name); err != nil {
-			faults = append(faults, "--node: the name "+err.Error())
-		}
-		if slices.Contains(seen, n.name) {
-			faults = append(faults, fmt.Sprintf("--node: the name %q is already used", n.name))
-		}
-		seen = append(seen, n.name)
+		checkName("--node", n.name)
 		for _, host := range n.hosts {
 			if err := certs.CheckHost(host); err != nil {
 				faults = append(faults, "--node: "+err.Error())
+			}
+		}
+	}
+	for _, client := range c.clients() {
+		checkName("--client", client.Name)
+		for _, role := range client.Roles {
+			if !slices.Contains(clientRoles, role) {
+				faults = append(faults, fmt.Sprintf("--client: %q is none of the roles %s", role, clientRoles))
 			}
 		}
 	}
@@ -130,8 +144,8 @@ func (c *setupCommand) in(parts ...string) string {
 	return filepath.Join(append([]string{c.Dir}, parts...)...)
 }
 
-// folder is where a node's files are.
-func (c *setupCommand) folder(node string) string { return c.in(url.PathEscape(node)) }
+// folder is where the files of a node or a client are.
+func (c *setupCommand) folder(name string) string { return c.in(url.PathEscape(name)) }
 
 func exists(path string) bool {
 	_, err := os.Lstat(path)
@@ -147,6 +161,12 @@ func (c *setupCommand) checkFolders(ctx context.Context, nodes []setupNode) erro
 			return err
 		}
 		folders = append(folders, c.folder(n.name))
+	}
+	for _, client := range c.clients() {
+		if err := c.checkRoles(client); err != nil {
+			return err
+		}
+		folders = append(folders, c.folder(client.Name))
 	}
 	for _, folder := range append(folders, c.in(operatorFolder)) {
 		if err := errors.Join(c.checkCopy(ctx, folder, certs.CACertFile, sameCA), c.checkCopy(ctx, folder, keyringFile, sameKeyring)); err != nil {
@@ -173,12 +193,13 @@ func (c *setupCommand) checkCopy(ctx context.Context, folder, file string, same 
 
 // sameCA reports whether a copy contains the CA's certificate. While a cluster changes its CA, the copy has others as well.
 func sameCA(_ context.Context, first, copied string) (bool, error) {
-	one, err := os.ReadFile(first)
+	one, err := plainfile.Read(first, cli.MaxInput, nil)
 	if err != nil {
 		return false, err
 	}
-	all, err := os.ReadFile(copied)
-	return bytes.Contains(all, bytes.TrimSpace(one)), err
+	all, err := plainfile.Read(copied, cli.MaxInput, nil)
+	compact := func(pem []byte) []byte { return bytes.Join(bytes.Fields(pem), nil) } // line ends can differ
+	return bytes.Contains(compact(all), compact(one)), err
 }
 
 // sameKeyring reports whether two files are versions of one keyring, which differ by added or dropped master keys.
@@ -195,19 +216,28 @@ func sameKeyring(ctx context.Context, first, copied string) (bool, error) {
 	return err == nil, nil
 }
 
-// checkHosts returns an error if the node has a certificate that is not valid for its hosts.
-func (c *setupCommand) checkHosts(n setupNode) error {
-	path := filepath.Join(c.folder(n.name), leafCert)
-	text, err := os.ReadFile(path)
+// certificate returns the certificate in the folder of a node or a client; nil if there is none.
+func (c *setupCommand) certificate(name string) (cert *x509.Certificate, path string, err error) {
+	path = filepath.Join(c.folder(name), leafCert)
+	text, err := plainfile.Read(path, cli.MaxInput, nil)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return nil, path, nil
 	}
 	chain, invalid := certs.ParseCertificates(text)
 	if err := errors.Join(err, invalid); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+		return nil, path, fmt.Errorf("%s: %w", path, err)
+	}
+	return chain[0], path, nil
+}
+
+// checkHosts returns an error if the node has a certificate that is not valid for its hosts.
+func (c *setupCommand) checkHosts(n setupNode) error {
+	cert, path, err := c.certificate(n.name)
+	if cert == nil {
+		return err
 	}
 	for _, host := range n.hosts {
-		if chain[0].VerifyHostname(host) != nil {
+		if cert.VerifyHostname(host) != nil {
 			return fmt.Errorf("--node %s: %s is not for the host %s. Name the host that it is for; or, to replace the node, delete the folder %s and run this again",
 				n.name, path, host, c.folder(n.name))
 		}
@@ -244,7 +274,7 @@ func (c *setupCommand) makeRoot(ctx context.Context) error {
 	return err
 }
 
-// makeFolders creates the folders of the nodes and of the operator.
+// makeFolders creates the folders of the nodes, the clients and the operator.
 func (c *setupCommand) makeFolders(nodes []setupNode) error {
 	ca, err := certs.OpenCA(c.in(rootFolder), nil)
 	if err != nil {
@@ -262,10 +292,13 @@ func (c *setupCommand) makeFolders(nodes []setupNode) error {
 			return err
 		}
 	}
-	dir := c.in(operatorFolder)
 	operator := certs.Request{Name: operatorFolder, Roles: []identity.Role{identity.Operator, identity.Issuer, identity.Verifier, identity.Auditor}}
-	return c.write(dir, ca, operator, setupFile{clientFile, fmt.Appendf(nil, "addr: %q\ntls-ca: %q\ntls-cert: %q\ntls-key: %q\n",
-		addresses(nodes, 0), filepath.Join(dir, certs.CACertFile), filepath.Join(dir, leafCert), filepath.Join(dir, leafKey))})
+	for _, client := range append(c.clients(), operator) {
+		if err := c.writeClient(ca, client, addresses(nodes, 0)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 type setupFile struct {
@@ -326,6 +359,9 @@ func (c *setupCommand) explain(out *cli.Printer, nodes, added []setupNode, grows
 	if grows = grows && !nodes[0].local; grows {
 		nodes = added
 	}
+	for _, other := range c.clients() {
+		out.Printf("The files of the client %s are in %s.\n", other.Name, c.folder(other.Name))
+	}
 	if len(nodes) == 0 {
 		out.Printf("Nothing is missing in %s.\n", c.Dir)
 		return
@@ -352,5 +388,9 @@ func (c *setupCommand) explain(out *cli.Printer, nodes, added []setupNode, grows
 		out.Printf("Then check the cluster:\n  %s status --config %s\n", self, client)
 		return
 	}
-	out.Printf("Then found the cluster:\n  export KEYQUORUM_CONFIG=%s\n  %s init --wait 60s\n", client, self)
+	export := "export KEYQUORUM_CONFIG=" + client
+	if runtime.GOOS == "windows" {
+		export = "$env:KEYQUORUM_CONFIG = '" + client + "'"
+	}
+	out.Printf("Then found the cluster:\n  %s\n  %s init --wait 60s\n", export, self)
 }

@@ -199,3 +199,23 @@ func TestGitIgnoresTheFilesOfSetup(t *testing.T) {
 		t.Errorf("git would add\n%s", listed)
 	}
 }
+
+func TestSetupAddsAClientWithOnlyItsRoles(t *testing.T) {
+	sh, dir := &shell{t: t}, filepath.Join(t.TempDir(), "cluster")
+	sh.must(0, "setup", dir)
+	add := func(code int, client string) result {
+		return sh.must(code, "setup", dir, "--if-missing", "--client", client)
+	}
+	wants(t, add(0, "shop=Verifier, issuer").out, filepath.Join(dir, "shop"))
+	add(0, "shop=issuer,verifier")
+	wants(t, add(1, "shop=operator").errors, "has the roles [issuer verifier]")
+	for _, wrong := range []string{"shop", "shop=node", "n1=verifier", "root=verifier", "..=verifier", "=verifier"} {
+		wants(t, add(2, wrong).errors, "--client: ")
+	}
+	if messages := sh.parse(new(commands), "verify", "--config", filepath.Join(dir, "shop", clientFile)); messages != "" {
+		t.Error(messages)
+	}
+	if exists(filepath.Join(dir, "shop", keyringFile)) {
+		t.Error("the client got the keyring")
+	}
+}

@@ -8,6 +8,9 @@
 //   - oneof: the accepted values, comma-separated.
 //   - form: the format of a text: "node" for a node's address, "hostport", "host", or "bytes" for a size.
 //   - min: the smallest accepted duration or size.
+//   - unless: another setting. An environment or a file that has it does not set this flag: the value is another command's.
+//
+// A flag with the placeholder FILE, DIR or KEYRING is a path: see paths.go.
 //
 // A command also has the tags example, which is a command line without the program's name, and help, whose first sentence is for the
 // list of commands. A noun, such as keyring, has commands below it. What it does alone is one of them, with the name " ".
@@ -45,10 +48,13 @@ type Session struct {
 	Out, Err *Printer
 	// Env looks up an environment variable, as os.LookupEnv does.
 	Env func(name string) (string, bool)
+	// Environ lists the environment, as os.Environ does, for warnings about unknown variables.
+	Environ []string
 	// JSON reports whether the user wants answers as JSON.
 	JSON bool
 
-	app *kong.Kong
+	app   *kong.Kong
+	typed map[string]string // see settings
 }
 
 // Answer returns err if it is not nil. Otherwise it prints the answer: as JSON, or by calling text.
@@ -79,9 +85,13 @@ func List[T any](s *Session, items []T, err error, text func(out *Printer)) erro
 // Invoked returns how this program was called, for command lines that the user copies: it may not be on the PATH.
 func Invoked() string { return os.Args[0] }
 
-// Run executes a command line and returns its exit code. The commands are the fields of the struct that commands points to.
-func Run(ctx context.Context, commands any, args []string, stdin io.Reader, stdout, stderr io.Writer, env func(string) (string, bool)) int {
-	s := &Session{Stdin: stdin, Out: NewPrinter(stdout, env), Err: NewPrinter(stderr, env), Env: env}
+// NewSession returns a Session with the given streams and environment.
+func NewSession(stdin io.Reader, stdout, stderr io.Writer, env func(string) (string, bool)) *Session {
+	return &Session{Stdin: stdin, Out: NewPrinter(stdout, env), Err: NewPrinter(stderr, env), Env: env}
+}
+
+// Run executes a command line and returns its exit code. commands points to a struct whose fields are the commands.
+func (s *Session) Run(ctx context.Context, commands any, args []string) int {
 	name, command, err := s.Parse(commands, args)
 	if err == nil && command != nil {
 		err = command.Run(ctx, s)
@@ -99,13 +109,14 @@ func Run(ctx context.Context, commands any, args []string, stdin io.Reader, stdo
 // globals are the flags that every command has.
 type globals struct {
 	Help   bool   `short:"h" percall:"" help:"Explain the command."`
-	Config string `placeholder:"FILE" nofile:"" help:"The file: YAML, with the flags' names."`
+	Config string `placeholder:"FILE" help:"The file: YAML, with the flags' names."`
 }
 
 // Parse reads the arguments and the settings into one of the commands. It returns the command's name with those of its parents. The
 // command is nil if help was printed instead. An error is a *UsageError with all that is wrong.
 func (s *Session) Parse(commands any, args []string) (name string, command Command, err error) {
-	settings := &settings{env: s.Env, file: map[string]given{}}
+	s.typed = map[string]string{}
+	settings := &settings{env: s.Env, file: map[string]given{}, typed: s.typed}
 	options := []kong.Option{
 		kong.Embed(commands), kong.Name(Program), kong.NoDefaultHelp(),
 		kong.Resolvers(kong.ResolverFunc(settings.resolve)), kong.TypeMapper(durationType, settings),
@@ -144,14 +155,25 @@ func (s *Session) Parse(commands any, args []string) (name string, command Comma
 		s.explain(node)
 		return name, nil, nil
 	}
-	if err := settings.apply(kctx); err != nil {
-		return name, nil, err
+	command, err = s.configure(settings, kctx)
+	return name, command, err
+}
+
+// configure sets the fields of the selected command. It prints the warnings even after an error, which they may explain.
+func (s *Session) configure(settings *settings, kctx *kong.Context) (Command, error) {
+	err := settings.apply(kctx)
+	var command Command
+	if err == nil {
+		command = kctx.Selected().Target.Addr().Interface().(Command)
 	}
-	command = node.Target.Addr().Interface().(Command)
 	if f, ok := command.(interface{ asJSON() bool }); ok {
 		s.JSON = f.asJSON()
 	}
-	return name, command, nil
+	settings.checkVariables(s.Environ, kctx.Args)
+	for _, warning := range slices.Compact(settings.warnings) {
+		s.Warnf("%s", warning)
+	}
+	return command, err
 }
 
 // Format is the flag of all commands that have an answer.

@@ -53,8 +53,8 @@ func FuzzSettingsFile(f *testing.F) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s := &settings{file: map[string]given{}}
-		if err := s.readFile(path, map[string]bool{"a": true, "b": true, "addr": true, "ttl": true}); err != nil {
+		s := &settings{file: map[string]given{}, names: flagNames{"a": true, "b": true, "addr": true, "ttl": true}}
+		if err := s.readFile(path); err != nil {
 			return
 		}
 		for key, v := range s.file {

@@ -2,14 +2,15 @@ package cli
 
 import (
 	"cmp"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/plainfile"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/token"
 )
 
 // apiTokenEnv is the environment variable for an API token. There is no such flag, because all users of a machine can see the arguments
@@ -61,15 +62,12 @@ func (c *Cluster) Config() client.Config {
 func (c *Cluster) APITokenID() string {
 	text := c.apiToken
 	if c.APITokenFile != "" {
-		content, _ := os.ReadFile(c.APITokenFile) // the client has read it, and said what is wrong with it
+		content, _ := plainfile.Read(c.APITokenFile, MaxInput, nil) // the client has reported any error
 		text = string(content)
 	}
-	id, _, _ := identity.ParseAPIToken(trimAPIToken(text))
+	id, _, _ := identity.ParseAPIToken(token.Unwrap(text))
 	return id
 }
-
-// trimAPIToken removes what files with environment variables can leave around a value.
-func trimAPIToken(text string) string { return strings.Trim(text, "\"' \t\r\n\ufeff") }
 
 // connected is a command that embeds Cluster.
 type connected interface {
@@ -83,7 +81,7 @@ func (c *Cluster) close() { c.Client.Close() }
 func (c *Cluster) connect(env func(string) (string, bool)) []string {
 	faults := c.MissingCA()
 	text, _ := env(apiTokenEnv)
-	c.apiToken = trimAPIToken(text)
+	c.apiToken = token.Unwrap(text)
 	isSet := c.apiToken != ""
 	if isSet && c.APITokenFile != "" {
 		faults = append(faults, apiTokenEnv+": cannot be used together with --api-token-file")

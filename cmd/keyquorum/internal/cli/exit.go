@@ -66,11 +66,14 @@ func ExitCode(err error) int {
 		return exitDone
 	case usage:
 		return exitUsage
-	case IsAny(err, unsettled...):
+	case IsUnsettled(err):
 		return exitUnsettled
 	}
 	return exitNo
 }
+
+// IsUnsettled reports whether err leaves the caller without a definite answer.
+func IsUnsettled(err error) bool { return IsAny(err, unsettled...) }
 
 // IsAny reports whether err is one of the targets.
 func IsAny(err error, targets ...error) bool {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -18,32 +20,49 @@ import (
 // MaxInput is the maximum size of a file or of stdin in bytes: far more than settings, claims or a token need.
 const MaxInput = 1 << 20
 
-// readFile reads a YAML file with one mapping, from flag names to values or lists of values.
-func (s *settings) readFile(path string, known map[string]bool) error {
+// readMapping reads a YAML file with one mapping, and returns its keys and values in turn. Empty documents are skipped.
+func readMapping(path string) (pairs []*yaml.Node, err error) {
 	data, err := plainfile.Read(path, MaxInput, nil)
+	if err != nil {
+		return nil, err
+	}
+	for d := yaml.NewDecoder(bytes.NewReader(data)); ; {
+		var doc yaml.Node
+		switch err := d.Decode(&doc); {
+		case errors.Is(err, io.EOF):
+			return pairs, nil
+		case err != nil:
+			return nil, fmt.Errorf("%s is not YAML: %s", path, strings.TrimPrefix(err.Error(), "yaml: "))
+		case doc.Content[0].Tag == "!!null":
+		case pairs != nil:
+			return nil, fmt.Errorf("%s contains more than one YAML document", path)
+		case doc.Content[0].Kind != yaml.MappingNode:
+			return nil, fmt.Errorf("%s must contain lines of the form \"name: value\"", path)
+		default:
+			pairs = doc.Content[0].Content
+		}
+	}
+}
+
+// readFile reads the settings file, which maps flag names to values or lists of values.
+func (s *settings) readFile(path string) error {
+	pairs, err := readMapping(path)
 	if err != nil {
 		return err
 	}
-	d := yaml.NewDecoder(bytes.NewReader(data))
-	var doc, more yaml.Node
-	if err := d.Decode(&doc); errors.Is(err, io.EOF) {
-		return nil
-	} else if err != nil {
-		return fmt.Errorf("%s is not YAML: %s", path, strings.TrimPrefix(err.Error(), "yaml: "))
-	}
-	if err := d.Decode(&more); !errors.Is(err, io.EOF) {
-		return fmt.Errorf("%s contains more than one YAML document", path)
-	}
-	mapping := doc.Content[0]
-	if mapping.Kind != yaml.MappingNode && mapping.Tag != "!!null" {
-		return fmt.Errorf("%s must contain lines of the form \"name: value\"", path)
-	}
-	for pair := range slices.Chunk(mapping.Content, 2) {
-		key := pair[0].Value
-		v := given{where: fmt.Sprintf("%s:%d: %s", path, pair[0].Line, key), texts: scalars(pair[1]), line: pair[0].Line}
+	s.dir = filepath.Dir(path)
+	for pair := range slices.Chunk(pairs, 2) {
+		name, line := pair[0].Value, pair[0].Line
+		key := s.names.find(name)
+		v := given{where: fmt.Sprintf("%s:%d: %s", path, line, name), texts: scalars(pair[1]), line: line}
+		if tag := pair[1].ShortTag(); !strings.HasPrefix(tag, "!!") {
+			s.warn(v.where, "the YAML tag "+tag+" is ignored; if it is part of the value, put the value in quotes")
+		}
 		switch before, twice := s.file[key]; {
-		case !known[key]:
-			s.fault(v.where, "there is no such setting")
+		case key == configFlag:
+			s.fault(v.where, "there is no such setting; a settings file cannot include another")
+		case !s.names[key]:
+			s.fault(v.where, s.names.unknown(name, strings.ToLower))
 		case twice:
 			s.fault(v.where, fmt.Sprintf("is already set in line %d", before.line))
 		case v.texts == nil:
@@ -65,6 +84,9 @@ func scalars(n *yaml.Node) (list []string) {
 		items = []*yaml.Node{n}
 	}
 	for _, item := range items {
+		if item.Kind == yaml.AliasNode {
+			item = item.Alias
+		}
 		if n.Kind == yaml.MappingNode || item.Kind != yaml.ScalarNode || item.Tag == "!!null" {
 			return nil
 		}
@@ -77,7 +99,11 @@ func scalars(n *yaml.Node) (list []string) {
 // ctx ends, even if the other end of the pipe has sent nothing.
 func (s *Session) Read(ctx context.Context, what, path string) ([]byte, error) {
 	if path == "-" && isTerminal(s.Stdin) {
-		s.Err.Printf("Paste it here, and end with Ctrl-D on a line of its own:\n")
+		end := "Ctrl-D"
+		if runtime.GOOS == "windows" {
+			end = "Ctrl-Z and Enter"
+		}
+		s.Err.Printf("Paste it here, and end with %s on a line of its own:\n", end)
 	}
 	type result struct {
 		data []byte
@@ -112,5 +138,8 @@ func readAll(r io.Reader, name string) ([]byte, error) {
 	if err == nil && len(data) > MaxInput {
 		err = fmt.Errorf("%s is %w: more than %d bytes", name, plainfile.ErrTooLong, MaxInput)
 	}
-	return plainfile.TrimBOM(data), err
+	if err != nil {
+		return nil, err
+	}
+	return plainfile.Text(data)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -31,6 +32,9 @@ type Printer struct {
 func NewPrinter(w io.Writer, env func(string) (string, bool)) *Printer {
 	noColour, _ := env("NO_COLOR")
 	term, _ := env("TERM")
+	if _, modern := env("WT_SESSION"); runtime.GOOS == "windows" && !modern && term == "" {
+		term = "dumb" // unlike Windows Terminal, the classic console prints escape sequences as text
+	}
 	return &Printer{w: w, colour: isTerminal(w) && noColour == "" && term != "dumb"}
 }
 

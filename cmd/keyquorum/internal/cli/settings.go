@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,9 +19,16 @@ const (
 // settings sets the flags from the command line, the environment or the settings file, in this order. It is kong's mapper for all types.
 // It collects all errors, whereas kong would stop at the first one.
 type settings struct {
-	env    func(string) (string, bool)
-	file   map[string]given
-	faults []string
+	env   func(string) (string, bool)
+	names flagNames
+	file  map[string]given
+	dir   string // of the settings file
+	// typed has the flags on the command line, each with its last value.
+	typed map[string]string
+	// traced is set once the command line has been read. Later values are defaults or settings.
+	traced bool
+
+	faults, warnings []string
 }
 
 // given is the value of a flag in the environment or the file.
@@ -28,16 +36,15 @@ type given struct {
 	// where names the place as the user knows it.
 	where string
 	texts []string
-	line  int
+	line  int // 0 unless it is in the file
 }
 
 func (s *settings) fault(where, what string) { s.faults = append(s.faults, where+": "+what) }
 
-// isSetting reports whether the environment can set the flag.
-func isSetting(f *kong.Flag) bool { return !f.Tag.Has("percall") }
+func (s *settings) warn(where, what string) { s.warnings = append(s.warnings, where+": "+what) }
 
-// inFile reports whether the settings file can set the flag.
-func inFile(f *kong.Flag) bool { return isSetting(f) && !f.Tag.Has("nofile") }
+// isSetting reports whether the environment and the settings file can set the flag.
+func isSetting(f *kong.Flag) bool { return !f.Tag.Has("percall") }
 
 // envName returns the environment variable of a flag, such as KEYQUORUM_DATA_DIR for data-dir.
 func envName(flag string) string {
@@ -46,11 +53,12 @@ func envName(flag string) string {
 
 // apply sets and checks the fields of the selected command.
 func (s *settings) apply(kctx *kong.Context) error {
+	s.traced, s.names = true, namesOf(kctx.Model.Node)
 	if kctx.Error != nil {
 		s.faults = append(s.faults, kctx.Error.Error())
 	}
 	if path, where := s.configPath(kctx); path != "" {
-		if err := s.readFile(path, fileKeys(kctx.Model.Node)); err != nil {
+		if err := s.readFile(path); err != nil {
 			s.fault(where, err.Error())
 		}
 	}
@@ -95,30 +103,50 @@ func (s *settings) configPath(kctx *kong.Context) (path, where string) {
 			return path, "--" + configFlag // if it is empty, it overrides the environment
 		}
 	}
-	if path, ok := s.env(envName(configFlag)); ok {
-		return path, envName(configFlag)
+	if v, ok := s.variable(configFlag); ok {
+		return s.expand(v.texts[0], false)[0], v.where
 	}
 	return "", ""
 }
 
-// fileKeys returns the settings of all commands, as they can share a file.
-func fileKeys(node *kong.Node) map[string]bool {
-	keys := map[string]bool{}
-	_ = kong.Visit(node, func(n kong.Visitable, next kong.Next) error {
-		if f, ok := n.(*kong.Flag); ok && inFile(f) {
-			keys[f.Name] = true
-		}
-		return next(nil)
-	})
-	return keys
+// variable returns the value of a flag in the environment. An empty variable is not set.
+func (s *settings) variable(flag string) (v given, ok bool) {
+	text, ok := s.env(envName(flag))
+	return given{where: envName(flag), texts: []string{text}}, ok && unquote(text) != ""
 }
+
+// key returns the value of a flag in the settings file.
+func (s *settings) key(flag string) (v given, ok bool) {
+	v, ok = s.file[flag]
+	return v, ok
+}
+
+// reference matches $NAME at the start of a value, and ${NAME} anywhere.
+var reference = regexp.MustCompile(`^\$\w|\$\{`)
 
 // resolve is a kong.ResolverFunc: it returns the value of a flag that is not on the command line, or nil.
 func (s *settings) resolve(_ *kong.Context, _ *kong.Path, f *kong.Flag) (any, error) {
-	if v, ok := s.env(envName(f.Name)); ok && v != "" && isSetting(f) {
-		return given{where: envName(f.Name), texts: []string{v}}, nil
-	}
-	if v, ok := s.file[f.Name]; ok {
+	for _, source := range []func(string) (given, bool){s.variable, s.key} {
+		v, ok := source(f.Name)
+		if !ok || !s.names[f.Name] {
+			continue
+		}
+		if _, shared := source(f.Tag.Get("unless")); shared && f.Tag.Has("unless") || !isSetting(f) {
+			s.warn(v.where, "ignored: it is meant for another command; for this one, use --"+f.Name)
+			continue
+		}
+		if slices.ContainsFunc(v.texts, reference.MatchString) {
+			s.warn(v.where, "variables in a value are not expanded")
+		}
+		for i, text := range v.texts {
+			switch {
+			case isPath(f): // see expand
+			case v.line == 0:
+				v.texts[i] = unquote(text)
+			default:
+				v.texts[i] = strings.TrimRight(text, "\n") // of a block scalar
+			}
+		}
 		return v, nil
 	}
 	return nil, nil
@@ -126,9 +154,12 @@ func (s *settings) resolve(_ *kong.Context, _ *kong.Path, f *kong.Flag) (any, er
 
 // Decode is part of kong.Mapper: it parses the next value on the command line, or the one that resolve returned.
 func (s *settings) Decode(d *kong.DecodeContext, target reflect.Value) error {
-	if target.Kind() == reflect.Bool && d.Scan.Peek().Type != kong.FlagValueToken {
-		target.SetBool(true)
-		return nil
+	f := d.Value.Flag
+	if next := d.Scan.Peek(); target.Kind() == reflect.Bool && next.Type != kong.FlagValueToken {
+		if word := strings.ToLower(next.String()); word == "true" || word == "false" {
+			s.warn("--"+f.Name, fmt.Sprintf("%s is read as an argument; as a value, write --%s=%[1]s", word, f.Name))
+		}
+		d.Scan.PushTyped("true", kong.FlagValueToken)
 	}
 	v, ok := pop(d, target)
 	switch {
@@ -138,13 +169,43 @@ func (s *settings) Decode(d *kong.DecodeContext, target reflect.Value) error {
 	case target.Kind() != reflect.Slice && len(v.texts) != 1:
 		s.fault(v.where, "takes one value, not a list")
 		return nil
+	case isPath(f):
+		v.texts = s.paths(f, v)
+	case f != nil && f.IsSlice():
+		v.texts = s.items(f, v)
 	}
 	for _, text := range v.texts {
 		if err := set(target, text, d.Value.Tag); err != nil {
 			s.fault(v.where, err.Error())
 		}
 	}
+	if f != nil && !s.traced {
+		s.record(f, fmt.Sprint(target))
+	}
 	return nil
+}
+
+// record notes a flag on the command line. Replacing a value is not an error: scripts append flags to override others.
+func (s *settings) record(f *kong.Flag, value string) {
+	if before, ok := s.typed[f.Name]; ok && before != value && !f.IsSlice() {
+		s.warn("--"+f.Name, "takes one value, but was given several: only the last one counts")
+	}
+	s.typed[f.Name] = value
+}
+
+// items returns the items of a list. Names of users, sessions and audiences can contain commas, and are not split.
+func (s *settings) items(f *kong.Flag, v given) (items []string) {
+	for _, text := range v.texts {
+		if parts := split(text); f.Tag.Sep != -1 && len(parts) > 0 {
+			items = append(items, parts...)
+			continue
+		}
+		if strings.Contains(text, ",") && !strings.Contains(text, "=") { // NAME=A,B and cn=ada,dc=org are not lists
+			s.warn(v.where, fmt.Sprintf("%q is one value; for several, repeat --%s", text, f.Name))
+		}
+		items = append(items, text)
+	}
+	return items
 }
 
 // pop removes the next value from the scanner; ok is false if there is none.
@@ -152,7 +213,6 @@ func pop(d *kong.DecodeContext, target reflect.Value) (v given, ok bool) {
 	v.where = "--" + d.Value.Name
 	if d.Value.Flag == nil {
 		v.where = strings.ToUpper(d.Value.Name)
-		d.Value.Tag.Sep = -1 // each argument is one value
 		if target.Kind() == reflect.Slice {
 			for _, token := range d.Scan.PopWhile(func(t kong.Token) bool { return t.IsValue() }) {
 				v.texts = append(v.texts, token.String())

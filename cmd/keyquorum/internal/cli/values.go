@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,18 +18,28 @@ import (
 
 var durationType = reflect.TypeFor[time.Duration]()
 
-// ParseDuration returns the duration that a user has typed.
-func ParseDuration(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		err = fmt.Errorf("%q is not a duration: write it like 90s, 15m or 1h30m", text)
+// unquote removes what files of environment variables leave around a value: spaces, a line end, a pair of quotes.
+func unquote(text string) string {
+	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
+	if last := len(text) - 1; last > 0 && text[0] == text[last] && (text[0] == '"' || text[0] == '\'') {
+		return text[1:last]
 	}
-	return d, err
+	return text
 }
+
+// split returns the items between commas and line ends. It keeps empty ones, to be refused: "$A,$B" may lack a value.
+func split(text string) []string {
+	if text = strings.TrimSpace(text); text == "" {
+		return nil
+	}
+	return itemSeparator.Split(text, -1)
+}
+
+var itemSeparator = regexp.MustCompile(`\s*,\s*|\s*\n\s*`)
 
 // parseDuration accepts "never", which is 0, if the field has the tag never.
 func parseDuration(text string, tag *kong.Tag) (time.Duration, error) {
-	if tag.Has("never") && text == "never" {
+	if tag.Has("never") && strings.EqualFold(text, "never") {
 		return 0, nil
 	}
 	d, err := ParseDuration(text)
@@ -52,29 +63,21 @@ func set(field reflect.Value, text string, tag *kong.Tag) error {
 		field.SetInt(int64(d))
 		return err
 	case field.Kind() == reflect.Slice:
-		for part := range strings.SplitSeq(text, string(tag.Sep)) { // the separator -1, for none, is in no text
-			if tag.Sep != -1 {
-				part = strings.TrimSpace(part)
-			}
-			part, err := accept(part, tag)
-			if err != nil {
-				return err
-			}
-			field.Set(reflect.Append(field, reflect.ValueOf(part)))
+		item, err := accept(text, tag)
+		if err == nil {
+			field.Set(reflect.Append(field, reflect.ValueOf(item)))
 		}
+		return err
 	case field.Kind() == reflect.String:
 		text, err := accept(text, tag)
 		field.SetString(text)
 		return err
 	case field.Kind() == reflect.Bool:
-		field.SetBool(text == "true")
-		if text != "true" && text != "false" {
-			return fmt.Errorf("%q is neither true nor false", text)
-		}
-	default:
-		return setNumber(field, text, tag)
+		on, err := ParseBool(text)
+		field.SetBool(on)
+		return err
 	}
-	return nil
+	return setNumber(field, strings.TrimSpace(text), tag)
 }
 
 func setNumber(field reflect.Value, text string, tag *kong.Tag) error {
@@ -101,24 +104,18 @@ func setNumber(field reflect.Value, text string, tag *kong.Tag) error {
 	return nil
 }
 
-func parseCount(text string, bits int) (uint64, error) { return strconv.ParseUint(text, 10, bits) }
-
-func parseSize(text string, bits int) (uint64, error) {
-	for i, unit := range []string{"KiB", "MiB", "GiB"} {
-		if number, ok := strings.CutSuffix(text, unit); ok {
-			n, err := parseCount(number, bits-10*(i+1))
-			return n << (10 * (i + 1)), err
-		}
-	}
-	return parseCount(text, bits)
-}
-
 // accept returns the text as a command gets it, or an error if it is not what the field's tags accept.
 func accept(text string, tag *kong.Tag) (string, error) {
 	if tag.Has("oneof") {
-		if all := strings.Split(tag.Get("oneof"), ","); !slices.Contains(all, text) {
+		all := strings.Split(tag.Get("oneof"), ",")
+		at := slices.IndexFunc(all, func(one string) bool { return sameName(one, strings.TrimSpace(text)) })
+		if at < 0 {
 			return "", fmt.Errorf("%q is none of %s", text, strings.Join(all, ", "))
 		}
+		return all[at], nil
+	}
+	if tag.Has("form") {
+		text = strings.TrimSpace(text)
 	}
 	switch tag.Get("form") {
 	case "node":

@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"fmt"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keyquorum/keyquorum/internal/duration"
+)
+
+// ParseBool accepts true, yes, on and 1, and their opposites, in any case.
+func ParseBool(text string) (bool, error) {
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "true", "yes", "on", "1":
+		return true, nil
+	case "false", "no", "off", "0":
+		return false, nil
+	}
+	return false, fmt.Errorf("%q is neither true nor false", text)
+}
+
+// ParseDuration returns the duration that a user has typed.
+func ParseDuration(text string) (time.Duration, error) {
+	d, err := duration.Parse(text)
+	if err != nil {
+		err = fmt.Errorf("%q is not a duration: write it like 90s, 15m, 1h30m or 30d", text)
+	}
+	return d, err
+}
+
+func parseCount(text string, bits int) (uint64, error) { return strconv.ParseUint(text, 10, bits) }
+
+var sizeWithUnit = regexp.MustCompile(`^(\d+) *(\pL+)$`)
+
+// sizeUnits omits K, M and G, which are binary in Docker and decimal in Kubernetes.
+var sizeUnits = map[string]uint64{
+	"b": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9,
+	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30,
+}
+
+func parseSize(text string, bits int) (uint64, error) {
+	part := sizeWithUnit.FindStringSubmatch(text)
+	if part == nil {
+		return parseCount(text, bits)
+	}
+	n, err := parseCount(part[1], bits)
+	unit := sizeUnits[strings.ToLower(part[2])]
+	if unit == 0 || n > math.MaxUint64>>(64-bits)/unit {
+		return 0, strconv.ErrRange
+	}
+	return n * unit, err
+}
