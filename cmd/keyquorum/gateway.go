@@ -5,58 +5,86 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
+	"regexp"
 	"runtime"
 	"strings"
-	"syscall"
-	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
-// gatewayCommand answers proxies and frameworks on the same machine.
+// gatewayCommand verifies tokens for proxies and frameworks.
 type gatewayCommand struct {
-	Listen     string `default:"127.0.0.1:7480" placeholder:"ADDRESS" help:"A loopback address, or unix:PATH for a socket."`
-	Audience   string `placeholder:"NAME" help:"Who the application is. Required if its tokens are for an audience (aud)."`
-	CookieName string `default:"__Host-session" placeholder:"NAME" help:"The cookie that can have the token. It can also be in the header \"Authorization: Bearer\"."`
-	Rules      string `placeholder:"FILE" help:"What single hosts and paths need, and what the application gets to know: see docs/GATEWAYS.md."`
-	SecretFile string `placeholder:"FILE" help:"A password for the callers of /introspect and /revoke, which are off without it."`
-	Region     string `placeholder:"NAME" help:"Where this machine is. Nodes there are asked first."`
+	Listen               string `default:"127.0.0.1:7480" placeholder:"ADDRESS" help:"A loopback address, or unix:PATH for a socket."`
+	ListenBeyondLoopback bool   `help:"Allow any --listen address. There is no TLS: whoever can read or change the traffic can act as any user."`
+	ProbeListen          string `form:"hostport" unless:"data-dir" placeholder:"HOST:PORT" help:"Another address, for /livez, /readyz and /metrics only."`
+
+	RuleFlags
+
+	URLFrom    string   `name:"url-from" oneof:"path,x-forwarded-uri,x-original-url" placeholder:"SOURCE" help:"Where the proxy puts the URL: path, x-forwarded-uri or x-original-url. Public and optional pages need it."`
+	MethodFrom string   `oneof:"request,x-forwarded-method,x-original-method" placeholder:"SOURCE" help:"Where the proxy puts the method: request, x-forwarded-method or x-original-method. Rules with methods need it."`
+	CORSOrigin []string `name:"cors-origin" placeholder:"ORIGIN" help:"A site whose scripts may send requests as the user, such as https://app.example.com. Can be repeated."`
+
+	CookieDomain   string `placeholder:"DOMAIN" help:"The cookie's Domain, if subdomains share it."`
+	CookiePath     string `placeholder:"PATH" help:"The cookie's Path, if it is not /."`
+	CookieSameSite string `default:"lax" oneof:"lax,strict,none" placeholder:"MODE" help:"The cookie's SameSite: lax, strict or none."`
+
+	SecretFile  string `placeholder:"FILE" help:"A password for the callers of /introspect and /revoke, which are off without it."`
+	OAuthIssuer string `name:"oauth-issuer" placeholder:"URL" help:"The gateway's URL in its OAuth metadata, if callers reach it through a proxy."`
+	Region      string `placeholder:"NAME" help:"Where this machine is. Nodes there are asked first."`
 
 	cli.Cluster
 
-	rules  []gateway.Rule
-	secret []byte
+	origins []string
+	secret  []byte
 }
 
+var issuerURL = regexp.MustCompile(`^https?://[^/?#@\s]+(/[^?#\s]*)?$`)
+
 // Check is part of cli.Checker.
-func (c *gatewayCommand) Check() (faults []string) {
-	if c.Rules != "" {
-		text, err := plainfile.Read(c.Rules, cli.MaxInput, nil)
-		if err == nil {
-			c.rules, err = gateway.ParseRules(text)
-		}
+func (c *gatewayCommand) Check() []string {
+	faults := c.loadRules()
+	for _, text := range c.CORSOrigin {
+		origin, err := gateway.ParseOrigin(text)
 		if err != nil {
-			faults = append(faults, "--rules: "+c.Rules+": "+err.Error())
+			faults = append(faults, "--cors-origin: "+err.Error())
 		}
+		c.origins = append(c.origins, origin)
 	}
 	if c.SecretFile != "" {
-		text, err := plainfile.Read(c.SecretFile, cli.MaxInput, plainfile.PrivateToGroup)
-		if c.secret = bytes.TrimSpace(text); err == nil && len(c.secret) < 16 {
-			err = errors.New("needs at least 16 characters")
-		}
-		if err != nil {
+		if err := c.readSecret(); err != nil {
 			faults = append(faults, "--secret-file: "+err.Error())
 		}
 	}
+	if c.OAuthIssuer != "" && (c.SecretFile == "" || !issuerURL.MatchString(c.OAuthIssuer)) {
+		faults = append(faults, "--oauth-issuer: needs --secret-file, and a URL like https://auth.example.com")
+	}
 	return faults
 }
+
+func (c *gatewayCommand) readSecret() error {
+	text, err := plainfile.Read(c.SecretFile, cli.MaxInput, plainfile.PrivateToGroup)
+	if c.secret = bytes.TrimSpace(text); err == nil && len(c.secret) < 16 {
+		return errors.New("needs at least 16 characters")
+	}
+	return err
+}
+
+var (
+	sameSiteModes = map[string]http.SameSite{
+		"lax": http.SameSiteLaxMode, "strict": http.SameSiteStrictMode, "none": http.SameSiteNoneMode,
+	}
+	// cookieFlags renames the fields in the client's errors.
+	cookieFlags = strings.NewReplacer("CookieName", "--cookie-name", "CookieDomain", "--cookie-domain",
+		"CookiePath", "--cookie-path", "CookieSameSite", "--cookie-same-site")
+)
 
 func (c *gatewayCommand) Run(ctx context.Context, s *cli.Session) error {
 	// The proxy needs the others, and with fewer processors each request takes less time.
@@ -64,59 +92,49 @@ func (c *gatewayCommand) Run(ctx context.Context, s *cli.Session) error {
 		runtime.GOMAXPROCS(max(1, runtime.GOMAXPROCS(0)/4))
 	}
 	log := slog.New(slog.NewTextHandler(s.Err, nil))
+	if s.JSON {
+		log = slog.New(slog.NewJSONHandler(s.Err, nil))
+	}
 	cfg := c.Config()
 	cfg.Region, cfg.Audience, cfg.CookieName = c.Region, c.Audience, c.CookieName
-	g, err := gateway.New(gateway.Config{Client: cfg, Nodes: c.Client, Rules: c.rules, Secret: c.secret, Log: log})
+	cfg.CookieDomain, cfg.CookiePath, cfg.CookieSameSite = c.CookieDomain, c.CookiePath, sameSiteModes[c.CookieSameSite]
+	g, err := gateway.New(gateway.Config{
+		Client: cfg, Nodes: c.Client, Rules: c.set, Origins: c.origins, Timeout: c.Timeout, Log: log,
+		URLFrom: gateway.URLSource(c.URLFrom), MethodFrom: gateway.MethodSource(c.MethodFrom),
+		Secret: c.secret, OAuthIssuer: c.OAuthIssuer, AnyHost: c.ListenBeyondLoopback,
+	})
 	if err != nil {
-		return cli.Usagef("%s", err)
+		return cli.Usagef("%s", cookieFlags.Replace(err.Error()))
 	}
 	defer g.Close()
-	listener, err := listenNearby(ctx, c.Listen)
-	if err != nil {
-		return err
-	}
-	server := &http.Server{
-		Handler: g, MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
-		ReadTimeout: 10 * time.Second, IdleTimeout: 10 * time.Minute, // longer than proxies keep a connection that they do not use
-	}
-	stopped := make(chan error, 1)
-	context.AfterFunc(ctx, func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-		defer cancel()
-		if server.Shutdown(ctx) != nil { // a node does not answer, or a proxy holds a connection
-			stopped <- server.Close()
-		}
-		close(stopped)
-	})
-	log.Info("the gateway answers", "at", listener.Addr())
-	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return <-stopped
+	return c.serve(ctx, g, log)
 }
 
-// listenNearby listens where only this machine can connect. It replaces a socket that an earlier run has left.
-func listenNearby(ctx context.Context, address string) (net.Listener, error) {
-	path, isSocket := strings.CutPrefix(address, "unix:")
-	if !isSocket {
-		return listenLoopback(address)
-	}
-	listener, err := net.Listen("unix", path)
-	if errors.Is(err, syscall.EADDRINUSE) {
-		conn, dialErr := new(net.Dialer).DialContext(ctx, "unix", path)
-		if dialErr == nil {
-			_ = conn.Close()
-		}
-		if info, statErr := os.Lstat(path); statErr != nil || info.Mode().Type() != fs.ModeSocket || !errors.Is(dialErr, syscall.ECONNREFUSED) {
-			return nil, fmt.Errorf("%w: another program answers there, or it is not a socket", err)
-		}
-		if err := os.Remove(path); err != nil {
-			return nil, err
-		}
-		listener, err = net.Listen("unix", path)
-	}
+func (c *gatewayCommand) serve(ctx context.Context, g *gateway.Gateway, log *slog.Logger) error {
+	listener, err := c.listen(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return listener, os.Chmod(path, 0o666) //nolint:gosec // G302: as with a port of this machine, all its users can connect
+	defer listener.Close()
+	tasks, ctx := errgroup.WithContext(ctx)
+	started := log.With("at", listener.Addr().String(), "rules", len(c.set.Rules))
+	if c.ProbeListen != "" {
+		probes, err := net.Listen("tcp", c.ProbeListen)
+		if err != nil {
+			return fmt.Errorf("--probe-listen: %w", err)
+		}
+		started = started.With("probes", probes.Addr().String())
+		tasks.Go(func() error { return serveGateway(ctx, probes, http.HandlerFunc(g.ServeProbes), log) })
+	}
+	started.Info("the gateway answers")
+	if c.ListenBeyondLoopback {
+		log.Warn("keep the gateway's network private", "risk", beyondLoopbackRisk)
+	}
+	if bytes.ContainsAny(c.secret, "\r\n") {
+		log.Warn("--secret-file has several lines: all of them together are the password")
+	}
+	g.LogWarnings()
+	tasks.Go(func() error { return serveGateway(ctx, listener, g, log) })
+	rules.Watch(ctx, c.files, g)
+	return tasks.Wait()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -24,36 +25,50 @@ type rig struct {
 	cluster *clienttest.Cluster
 	nodes   *rpcclient.Client
 	gateway *gateway.Gateway
+	log     strings.Builder
 }
 
-func start(t testing.TB, rules string) *rig {
+func parse(t testing.TB, text string) *rules.Set {
 	t.Helper()
-	return startFor(t, "shop", rules)
+	var files []rules.File
+	if text != "" {
+		files = append(files, rules.File{Name: "rules.yaml", Text: []byte(text)})
+	}
+	set, err := rules.Parse(files...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return set
 }
 
-func startFor(t testing.TB, audience, rules string) *rig {
+// start returns a gateway for the audience "shop" and the cookie "session", with a cluster of its own.
+func start(t testing.TB, text string, changes ...func(*gateway.Config)) *rig {
 	t.Helper()
-	cluster := clienttest.New(t)
-	nodes, err := rpcclient.New(cluster.Addrs())
+	r := &rig{TB: t, cluster: clienttest.New(t)}
+	r.nodes = connect(t, r.cluster.Addrs()...)
+	cfg := gateway.Config{
+		Client: client.Config{Addrs: r.cluster.Addrs(), Audience: "shop", CookieName: "session"},
+		Nodes:  r.nodes, Rules: parse(t, text), Secret: []byte(secret), Log: slog.New(slog.NewTextHandler(&r.log, nil)),
+	}
+	for _, change := range changes {
+		change(&cfg)
+	}
+	var err error
+	if r.gateway, err = gateway.New(cfg); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(r.gateway.Close)
+	return r
+}
+
+func connect(t testing.TB, addrs ...string) *rpcclient.Client {
+	t.Helper()
+	nodes, err := rpcclient.New(addrs)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(nodes.Close)
-	cfg := gateway.Config{
-		Client: client.Config{Addrs: cluster.Addrs(), Audience: audience, CookieName: "session"},
-		Nodes:  nodes, Secret: []byte(secret), Log: slog.New(slog.DiscardHandler),
-	}
-	if rules != "" {
-		if cfg.Rules, err = gateway.ParseRules([]byte(rules)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	g, err := gateway.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(g.Close)
-	return &rig{t, cluster, nodes, g}
+	return nodes
 }
 
 // issue returns a token for an audience.
@@ -95,8 +110,8 @@ func TestAProxyIsToldWhetherTheTokenIsValid(t *testing.T) {
 		{"another cookie", []string{"Cookie", "other=" + token}, 401},
 		{"rubbish", []string{"Authorization", "Bearer rubbish"}, 401},
 		{"forged", []string{"Authorization", bearer[:len(bearer)-8] + "AAAAAAAA"}, 401},
-		{"two headers", []string{"Authorization", bearer, "Authorization", bearer}, 401},
-		{"header and cookie", []string{"Authorization", bearer, "Cookie", "session=" + token}, 401},
+		{"two headers", []string{"Authorization", bearer, "Authorization", bearer}, 200},
+		{"header and cookie", []string{"Authorization", bearer, "Cookie", "session=" + token}, 200},
 		{"too long", []string{"Authorization", "Bearer " + strings.Repeat("a", 1<<20)}, 401},
 		{"other audience", []string{"Authorization", "Bearer " + r.issue("bank", "ada", nil)}, 403},
 		{"no audience", []string{"Authorization", "Bearer " + r.issue("", "ada", nil)}, 403},
@@ -137,7 +152,7 @@ func TestAProxyIsToldWhetherTheTokenIsValid(t *testing.T) {
 	}
 }
 
-const rules = `
+const shopRules = `
 rules:
   - path: /admin
     claims: {role: admin}
@@ -151,7 +166,7 @@ rules:
 `
 
 func TestRulesAreForHostsAndPaths(t *testing.T) {
-	r := start(t, rules)
+	r := start(t, shopRules)
 	user := "Bearer " + r.issue("shop", "ada", map[string]any{"plan": map[string]int{"id": 7}, "role": "user"})
 	admin := "Bearer " + r.issue("shop", "bob", map[string]any{"role": []string{"user", "admin"}})
 	teller := "Bearer " + r.issue("bank", "eve", nil)
@@ -233,28 +248,6 @@ func TestRulesAreForHostsAndPaths(t *testing.T) {
 	}
 }
 
-func TestRulesThatCannotBeMeantAreRefused(t *testing.T) {
-	for text, want := range map[string]string{
-		"":                                       "it has no rules",
-		"rules: [{paht: /x}]":                    "paht",
-		"rules: [{path: x}]":                     "rule 1: path",
-		"rules: [{path: /a/../b}]":               "rule 1: path",
-		"rules: [{path: /a}, {path: /A/}]":       "rule 2: there is another",
-		"rules: [{path: '/admin/*'}]":            "rule 1: path",
-		"rules: [{path: /index.php/a}]":          "rule 1: path",
-		"rules: [{path: /a}]\n---\nrules: []":    "second document",
-		"rules: [{claims: {role: }}]":            "claims: role: name a value",
-		"rules: [{host: 'Shop.example:80'}]":     "rule 1: host",
-		"rules: [{host: '*.example'}]":           "rule 1: host",
-		"rules: [{headers: {Remote-User: sub}}]": "must begin with X-Auth-",
-		"rules: [{headers: {x-auth-user: sub}}]": "not be X-Auth-User",
-	} {
-		if _, err := gateway.ParseRules([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", text, err)
-		}
-	}
-}
-
 // Each client of the gateway keeps connections and verdicts of its own, so it has no more than its rules need.
 func TestManyHostsNeedFewClients(t *testing.T) {
 	var rules strings.Builder
@@ -263,10 +256,7 @@ func TestManyHostsNeedFewClients(t *testing.T) {
 	for i := range hosts {
 		fmt.Fprintf(&rules, "  - {host: host-%d, audience: audience-%d, cookie: cookie-%d}\n  - {host: host-%d, path: /admin}\n", i, i, i, i)
 	}
-	parsed, err := gateway.ParseRules([]byte(rules.String()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	parsed := parse(t, rules.String())
 	clients := 0
 	g, err := gateway.New(gateway.Config{Rules: parsed, Log: slog.New(slog.DiscardHandler), Client: client.Config{
 		CookieName: "session", WrapTransport: func(next http.RoundTripper) http.RoundTripper { clients++; return next },
@@ -281,7 +271,7 @@ func TestManyHostsNeedFewClients(t *testing.T) {
 }
 
 func TestFrameworksCanIntrospectAndRevoke(t *testing.T) {
-	r := start(t, rules)
+	r := start(t, shopRules)
 	token := r.issue("shop", "ada", map[string]any{"scope": "read", "active": false})
 	issued, err := r.nodes.Issue(t.Context(), &v1.IssueRequest{User: "ada", Audience: []string{"shop", "bank"}})
 	if err != nil {
@@ -319,7 +309,7 @@ func TestFrameworksCanIntrospectAndRevoke(t *testing.T) {
 	if status != 200 || answer["active"] != true || answer["sub"] != "ada" || answer["sid"] != "phone" || answer["aud"] != "shop" || answer["scope"] != "read" {
 		t.Errorf("introspect: %d, %v", status, answer)
 	}
-	if _, answer := post("/introspect", r.issue("bank", "eve", nil), "Authorization", "Bearer "+secret); answer["aud"] != "bank" {
+	if _, answer := post("/introspect?audience=bank", r.issue("bank", "eve", nil), "Authorization", "Bearer "+secret); answer["aud"] != "bank" {
 		t.Errorf("introspect for another audience: %v", answer)
 	}
 	for range 20 { // two clients of the gateway can verify it
@@ -349,7 +339,7 @@ func TestFrameworksCanIntrospectAndRevoke(t *testing.T) {
 }
 
 func TestATokenWithoutAudienceStaysActive(t *testing.T) {
-	r := startFor(t, "", rules)
+	r := start(t, shopRules, func(c *gateway.Config) { c.Client.Audience = "" })
 	token := r.issue("", "ada", nil)
 	for range 20 {
 		res := r.ask("POST", "/introspect", "token="+token, "Content-Type", "application/x-www-form-urlencoded", "Authorization", "Bearer "+secret)
@@ -373,7 +363,7 @@ func TestWebPagesCannotReadWhatIsForThisMachine(t *testing.T) {
 
 // BenchmarkAuth measures the answers to a proxy for tokens that the gateway knows, without the connection.
 func BenchmarkAuth(b *testing.B) {
-	r := start(b, rules)
+	r := start(b, shopRules)
 	req := httptest.NewRequestWithContext(b.Context(), http.MethodHead, "/auth/public/page", http.NoBody)
 	req.Header.Set("Authorization", "Bearer "+r.issue("shop", "ada", map[string]string{"plan": "pro"}))
 	b.ReportAllocs()

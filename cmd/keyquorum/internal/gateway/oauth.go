@@ -1,48 +1,63 @@
 package gateway
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/subtle"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// maxForm is the maximum size of a request to an OAuth endpoint in bytes.
-const maxForm = 64 << 10
+const (
+	metadataPath = "/.well-known/oauth-authorization-server"
+	// maxForm is the maximum size of a request to an OAuth endpoint in bytes.
+	maxForm = 64 << 10
+)
 
 // serveOAuth serves the endpoints of RFC 7662, 7009 and 8414.
 func (g *Gateway) serveOAuth(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case len(g.cfg.Secret) == 0:
 		http.Error(w, "this needs a secret for its callers: see --secret-file", http.StatusNotFound)
-	case strings.HasPrefix(r.URL.Path, "/.well-known/"):
+	case r.URL.Path == metadataPath:
 		g.describe(w, r)
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", http.MethodPost)
-		respond(w, http.StatusMethodNotAllowed, map[string]any{"error": "invalid_request"})
+		oauthError(w, http.StatusMethodNotAllowed, "invalid_request", "use POST")
+	case r.URL.Path == "/token":
+		oauthError(w, http.StatusBadRequest, "unsupported_grant_type", "nodes issue tokens: see docs/HTTP.md")
 	default:
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-		if err := r.ParseForm(); err != nil {
-			respond(w, http.StatusBadRequest, map[string]any{"error": "invalid_request", "error_description": err.Error()})
-		} else if !g.isAuthentic(r) {
-			w.Header().Set("WWW-Authenticate", `Basic realm="keyquorum"`)
-			respond(w, http.StatusUnauthorized, map[string]any{"error": "invalid_client"})
-		} else if token := r.PostForm.Get("token"); token == "" {
-			respond(w, http.StatusBadRequest, map[string]any{"error": "invalid_request", "error_description": "token: must not be empty"})
-		} else if r.URL.Path == "/revoke" {
-			g.revoke(w, r, token)
-		} else {
-			g.introspect(w, r, token)
-		}
+		g.serveForm(w, r)
+	}
+}
+
+func (g *Gateway) serveForm(w http.ResponseWriter, r *http.Request) {
+	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	err := r.ParseForm()
+	switch token := r.PostForm.Get("token"); {
+	case err != nil:
+		oauthError(w, http.StatusBadRequest, "invalid_request", err.Error())
+	case !g.isAuthentic(r):
+		w.Header().Set("WWW-Authenticate", `Basic realm="keyquorum"`)
+		respond(w, http.StatusUnauthorized, map[string]any{"error": "invalid_client"})
+	case token == "":
+		oauthError(w, http.StatusBadRequest, "invalid_request", "token: must not be empty")
+	case len(r.PostForm["token"]) > 1:
+		oauthError(w, http.StatusBadRequest, "invalid_request", "token: send one token in each request")
+	case r.URL.Path == "/revoke":
+		g.revoke(w, r, token)
+	default:
+		g.introspect(w, r, token)
 	}
 }
 
@@ -52,8 +67,12 @@ func respond(w http.ResponseWriter, status int, body map[string]any) {
 	_ = json.NewEncoder(w).Encode(body)
 }
 
-// isAuthentic reports whether the caller knows the secret: as its password with HTTP Basic, as client_secret in the form, or as a Bearer
-// token. The name of the client does not matter. A password with HTTP Basic can be encoded as in a form (RFC 6749, section 2.3.1); many are not.
+func oauthError(w http.ResponseWriter, status int, code, description string) {
+	respond(w, status, map[string]any{"error": code, "error_description": description})
+}
+
+// isAuthentic reports whether the caller knows the secret: as its HTTP Basic password, as client_secret in the form,
+// or as a Bearer token. The client id does not matter. RFC 6749, 2.3.1 form-encodes the password; many callers do not.
 func (g *Gateway) isAuthentic(r *http.Request) bool {
 	_, secret, ok := r.BasicAuth()
 	if !ok {
@@ -70,70 +89,80 @@ func (g *Gateway) isAuthentic(r *http.Request) bool {
 	return isSecret(secret) || isSecret(decoded)
 }
 
+// introspect verifies a token for one audience, as many frameworks do not check aud themselves.
 func (g *Gateway) introspect(w http.ResponseWriter, r *http.Request, token string) {
-	kq, audience := g.clientFor(token)
+	realm := g.realm
+	realm.Audience = cmp.Or(r.URL.Query().Get("audience"), realm.Audience)
+	hasAudience := func(rule *rules.Rule) bool { return rule.Audience == realm.Audience }
+	if realm != g.realm && !slices.ContainsFunc(g.rules.Load().Rules, hasAudience) {
+		oauthError(w, http.StatusBadRequest, "invalid_request", "audience: neither --audience nor a rule names it")
+		return
+	}
+	kq, err := g.clients.get(realm)
+	if err != nil {
+		g.oauthFailure(w, r, err)
+		return
+	}
+	var body map[string]any
 	v, err := kq.Verify(r.Context(), token)
+	if err == nil {
+		body, err = introspection(v)
+	}
 	switch {
 	case errors.Is(err, client.ErrInvalidToken):
 		respond(w, http.StatusOK, map[string]any{"active": false})
-		return
 	case err != nil:
-		unavailable(w, err)
-		return
+		g.oauthFailure(w, r, err)
+	default:
+		respond(w, http.StatusOK, body)
 	}
-	answer := make(map[string]any)
-	if err := v.Claims(&answer); err != nil {
-		unavailable(w, err)
-		return
-	}
-	maps.Copy(answer, map[string]any{
-		"active": true, "token_type": "Bearer", "sub": v.User, "username": v.User, "iat": v.IssuedAt.Unix(), "exp": v.ExpiresAt.Unix(),
-	})
-	if v.Session != "" {
-		answer["sid"] = v.Session
-	}
-	if audience != nil {
-		answer["aud"] = audience
-	}
-	respond(w, http.StatusOK, answer)
 }
 
-// clientFor returns the client that verifies tokens for an audience of a token, and the audience that the token claims to have.
-func (g *Gateway) clientFor(token string) (kq *client.Client, audience any) {
+// introspection describes a valid token. Of the application's claims, it replaces only "active".
+func introspection(v *client.Verified) (map[string]any, error) {
 	var claims map[string]any
-	if parts := strings.Split(token, "."); len(parts) == 3 {
-		payload, _ := base64.RawURLEncoding.DecodeString(parts[1])
-		_ = json.Unmarshal(payload, &claims) // nobody believes it yet
+	if err := v.AllClaims(&claims); err != nil {
+		return nil, err
 	}
-	audience = claims["aud"]
-	for of, c := range g.clients {
-		if kq == nil || has(audience, asJSON(of[0])) || audience == nil && of[0] == "" {
-			kq = c
-		}
-	}
-	return kq, audience
+	body := map[string]any{"token_type": "Bearer", "username": v.User}
+	maps.Copy(body, claims)
+	body["active"] = true
+	delete(body, "iss") // the cluster's, which is not the issuer in the metadata
+	delete(body, "nbf") // a caller whose clock is behind would reject a new token
+	return body, nil
 }
 
 func (g *Gateway) revoke(w http.ResponseWriter, r *http.Request, token string) {
 	_, err := g.cfg.Nodes.Revoke(r.Context(), &v1.RevokeRequest{Token: &token})
-	if err != nil && !errors.Is(err, rpcclient.ErrInvalidArgument) { // that is for what is not a token
-		unavailable(w, err)
-		return
+	if err != nil && !errors.Is(err, rpcclient.ErrInvalidArgument) { // RFC 7009: an invalid token is no error
+		g.oauthFailure(w, r, err)
 	}
-	w.WriteHeader(http.StatusOK)
 }
 
-func unavailable(w http.ResponseWriter, err error) {
-	w.Header().Set("Retry-After", "1")
-	respond(w, http.StatusServiceUnavailable, map[string]any{"error": "temporarily_unavailable", "error_description": err.Error()})
+// oauthFailure reports a failed call to the cluster. Callers retry after 503, so errors that last get other statuses.
+func (g *Gateway) oauthFailure(w http.ResponseWriter, r *http.Request, err error) {
+	g.log.warn(r.URL.Path, "an OAuth request failed", "endpoint", r.URL.Path, "error", err)
+	switch {
+	case errors.Is(err, rpcclient.ErrPermissionDenied):
+		oauthError(w, http.StatusForbidden, "unauthorized_client",
+			"the gateway needs the role verifier for /introspect, and revoker for /revoke: "+err.Error())
+	case errors.Is(err, rpcclient.ErrUnauthenticated), errors.Is(err, rpcclient.ErrUnimplemented),
+		errors.Is(err, rpcclient.ErrFailedPrecondition), errors.Is(err, rpcclient.ErrInvalidArgument):
+		oauthError(w, http.StatusInternalServerError, "server_error", err.Error())
+	default:
+		w.Header().Set("Retry-After", "1")
+		oauthError(w, http.StatusServiceUnavailable, "temporarily_unavailable", err.Error())
+	}
 }
 
-// describe answers with the metadata of RFC 8414. It has the address under which the caller has reached the gateway.
+// describe serves the metadata of RFC 8414, which requires a token endpoint and a response type even without grants.
 func (g *Gateway) describe(w http.ResponseWriter, r *http.Request) {
-	base := "http://" + r.Host
+	issuer := cmp.Or(g.cfg.OAuthIssuer, "http://"+r.Host)
+	base := strings.TrimRight(issuer, "/")
 	methods := []string{"client_secret_basic", "client_secret_post"}
 	respond(w, http.StatusOK, map[string]any{
-		"issuer": base, "response_types_supported": []string{},
+		"issuer": issuer, "token_endpoint": base + "/token",
+		"response_types_supported": []string{"none"}, "grant_types_supported": []string{},
 		"introspection_endpoint": base + "/introspect", "introspection_endpoint_auth_methods_supported": methods,
 		"revocation_endpoint": base + "/revoke", "revocation_endpoint_auth_methods_supported": methods,
 	})

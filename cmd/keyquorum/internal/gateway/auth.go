@@ -1,0 +1,132 @@
+package gateway
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+
+	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+const refusedMessage = "a request was refused"
+
+// serveAuth tells a proxy whether it can pass a request on. page is the path after /auth.
+func (g *Gateway) serveAuth(w http.ResponseWriter, r *http.Request, page string) {
+	set := g.rules.Load()
+	for _, name := range set.Headers { // where one is missing, some proxies pass on what the client sent
+		w.Header().Set(name, "")
+	}
+	g.allowOrigin(w, r)
+	d, err := g.decide(set, r, page)
+	if err != nil {
+		g.reject(w, err)
+		return
+	}
+	if d.Access == rules.Public {
+		g.admit(w, r, set, &d)
+		return
+	}
+	kq, err := g.clients.get(d.Realm)
+	if err != nil {
+		g.refuse(w, r, http.StatusServiceUnavailable, err)
+		return
+	}
+	admit := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { g.admit(w, r, set, &d) })
+	if d.Access == rules.Optional {
+		kq.Optional(admit).ServeHTTP(w, r)
+	} else {
+		kq.Require(admit).ServeHTTP(&decidedWriter{w, &d}, r)
+	}
+}
+
+// decidedWriter carries a decision through the client's middleware to refuse.
+type decidedWriter struct {
+	http.ResponseWriter
+	decision *rules.Decision
+}
+
+var errPreflight = errors.New("a CORS preflight for a guarded page: let the proxy send preflights to /cors")
+
+// decide returns what the client's request needs.
+func (g *Gateway) decide(set *rules.Set, r *http.Request, page string) (d rules.Decision, err error) {
+	method, err := g.cfg.MethodFrom.method(r)
+	if err != nil {
+		return d, err
+	}
+	var targets []rules.Target
+	if len(set.Rules) > 0 {
+		if targets, err = g.cfg.URLFrom.targets(r, page); err != nil {
+			return d, err
+		}
+	}
+	d, err = set.Match(g.realm, withMethods(targets, method, r.Header)...)
+	switch {
+	case err != nil && len(targets) > 1:
+		return d, fmt.Errorf("%w; the request names several URLs: set --url-from", err)
+	case d.Access == rules.Required && isPreflight(method, r.Header):
+		return d, errPreflight
+	}
+	return d, err
+}
+
+// admit responds for a guest or a verified user.
+func (g *Gateway) admit(w http.ResponseWriter, r *http.Request, set *rules.Set, d *rules.Decision) {
+	w.Header().Del("Set-Cookie") // some proxies add it to the application's response, where it would undo a login
+	v := client.FromContext(r.Context())
+	identity, err := identify(v, d)
+	if denial, ok := errors.AsType[*rules.Denial](err); ok {
+		g.log.warn(denial.Error(), refusedMessage, "status", http.StatusForbidden, "user", v.User,
+			"rule", denial.Rule.Name, "path", denial.Rule.Path, "claim", denial.Claim, "error", denial.Reason)
+		http.Error(w, "the user may not see this page", http.StatusForbidden)
+	} else if err != nil {
+		g.reject(w, errors.New("the token's claims cannot be read"))
+	} else if name := forged(set.Headers, r.Header, identity); name != "" {
+		g.reject(w, errors.New("the request says by itself who the user is, in "+name))
+	} else {
+		maps.Copy(w.Header(), identity)
+		w.WriteHeader(http.StatusOK)
+	}
+}
+
+// reject refuses a request that no login would help. err must contain no text from the request.
+func (g *Gateway) reject(w http.ResponseWriter, err error) {
+	status := http.StatusForbidden
+	if errors.Is(err, errProxy) {
+		status = http.StatusServiceUnavailable
+	}
+	g.log.warn(err.Error(), refusedMessage, "status", status, "error", err)
+	http.Error(w, err.Error(), status)
+}
+
+// refuse responds if there is no valid token. Proxies understand only a few statuses.
+func (g *Gateway) refuse(w http.ResponseWriter, _ *http.Request, status int, err error) {
+	switch {
+	case errors.Is(err, rpcclient.Reason(v1.VerifyResponse_AUDIENCE_MISMATCH)): // so it is valid elsewhere
+		status = http.StatusForbidden
+		w.Header().Del("WWW-Authenticate")
+		w.Header().Del("Set-Cookie")
+		rule := audienceRule(w)
+		g.log.warn(rule, refusedMessage, "status", status, "rule", rule, "claim", "aud", "error", err)
+	case status == http.StatusBadRequest || status == http.StatusUnauthorized:
+		status = http.StatusUnauthorized
+	default:
+		g.log.warn("cluster", refusedMessage, "status", status, "error", err)
+	}
+	http.Error(w, http.StatusText(status), status)
+}
+
+// audienceRule names what has set the audience for a response.
+func audienceRule(w http.ResponseWriter) string {
+	if w, ok := w.(*decidedWriter); ok {
+		for _, r := range w.decision.Rules {
+			if r.Audience != "" {
+				return r.Name
+			}
+		}
+	}
+	return "--audience"
+}

@@ -1,0 +1,80 @@
+package gateway
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
+)
+
+// identify returns the headers that describe a user. A *rules.Denial means that the user does not satisfy a rule.
+func identify(v *client.Verified, d *rules.Decision) (http.Header, error) {
+	if v == nil {
+		return http.Header{}, nil
+	}
+	identity := http.Header{rules.UserHeader: {encoded(v.User)}, rules.SessionHeader: {encoded(v.Session)}}
+	if !d.NeedsClaims() {
+		return identity, nil
+	}
+	var claims map[string]any
+	if err := v.AllClaims(&claims); err != nil {
+		return nil, err
+	}
+	values, err := d.Check(claims)
+	for name, value := range values {
+		identity.Set(name, encoded(value))
+	}
+	return identity, err
+}
+
+// forged returns the identity header that a request has with a wrong value, under any spelling; empty if it has none.
+// The right value is allowed, as another gateway may have set it.
+func forged(names []string, request, identity http.Header) string {
+	for _, known := range names {
+		isWrong := func(value string) bool { return value != identity.Get(known) }
+		for name, values := range request {
+			if isRead(name, known) && slices.ContainsFunc(values, isWrong) {
+				return known
+			}
+		}
+	}
+	return ""
+}
+
+// isRead reports whether an application can take the header name for known: many read X_Auth_User or X.Auth.User as
+// X-Auth-User, and not every proxy can remove them all.
+func isRead(name, known string) bool {
+	if len(name) != len(known) {
+		return false
+	}
+	for i := range len(name) {
+		a, b := name[i]|0x20, known[i]|0x20
+		if a != b && (known[i] != '-' || 'a' <= a && a <= 'z' || '0' <= a && a <= '9') {
+			return false
+		}
+	}
+	return true
+}
+
+// encoded returns a claim as a header value: a string as it is, anything else as JSON. % and all bytes other than
+// visible ASCII are percent-encoded, as proxies and applications disagree on them.
+func encoded(claim any) string {
+	text, ok := claim.(string)
+	if !ok {
+		asJSON, _ := json.Marshal(claim) // it was decoded from JSON
+		text = string(asJSON)
+	}
+	var b strings.Builder
+	for _, c := range []byte(text) {
+		if c <= ' ' || c > '~' || c == '%' {
+			fmt.Fprintf(&b, "%%%02X", c)
+		} else {
+			b.WriteByte(c)
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,63 @@
+package gateway
+
+import (
+	"net/http"
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/keyquorum/keyquorum/client"
+)
+
+type metrics struct {
+	handler           http.Handler
+	requests          *prometheus.CounterVec
+	rules, rulesStale prometheus.Gauge
+}
+
+func newMetrics(clients *clients) *metrics {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector())
+	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	factory := promauto.With(registry)
+	total := func(name, help string, of func(client.Stats) uint64) {
+		factory.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() (sum float64) {
+			for _, kq := range clients.all() {
+				sum += float64(of(kq.Stats()))
+			}
+			return sum
+		})
+	}
+	total("keyquorum_gateway_hits_total", "Valid tokens that were verified from memory.",
+		func(s client.Stats) uint64 { return s.Hits })
+	total("keyquorum_gateway_misses_total", "Valid tokens that a node verified.",
+		func(s client.Stats) uint64 { return s.Misses })
+	return &metrics{
+		handler: promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}),
+		requests: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "keyquorum_gateway_requests_total", Help: "Requests, by endpoint and status.",
+		}, []string{"endpoint", "status"}),
+		rules: factory.NewGauge(prometheus.GaugeOpts{Name: "keyquorum_gateway_rules", Help: "Rules in effect."}),
+		rulesStale: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "keyquorum_gateway_rules_stale", Help: "1 if the last change of the rule files was refused.",
+		}),
+	}
+}
+
+func (m *metrics) count(endpoint string, status int) {
+	m.requests.WithLabelValues(endpoint, strconv.Itoa(status)).Inc()
+}
+
+// statusWriter records the status of a response.
+type statusWriter struct {
+	http.ResponseWriter
+	status int
+}
+
+func (w *statusWriter) WriteHeader(status int) {
+	w.status = status
+	w.ResponseWriter.WriteHeader(status)
+}

@@ -1,0 +1,70 @@
+package gateway_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"testing"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway"
+)
+
+// post sends a token to an OAuth endpoint, and returns the status and the body.
+func (r *rig) post(url, token string) string {
+	res := r.ask("POST", url, "token="+token,
+		"Content-Type", "application/x-www-form-urlencoded", "Authorization", "Bearer "+secret)
+	return fmt.Sprint(res.Code, " ", res.Body)
+}
+
+func TestIntrospectionIsForOneAudienceAndKeepsClaims(t *testing.T) {
+	r := start(t, shopRules)
+	shop, bank := r.issue("shop", "7", map[string]string{"username": "ada"}), r.issue("bank", "eve", nil)
+	r.contains(r.post("/introspect", shop), `"active":true`, `"username":"ada"`, `"sub":"7"`)
+	r.contains(r.post("/introspect", bank), `200 {"active":false}`)
+	r.contains(r.post("/introspect", r.issue("", "eve", nil)), `200 {"active":false}`)
+	r.contains(r.post("/introspect?audience=bank", bank), `"active":true`, `"username":"eve"`)
+	r.contains(r.post("/introspect?audience=bank", shop), `200 {"active":false}`)
+	r.contains(r.post("/introspect?audience=other", shop), "400 ")
+	r.contains(r.post("/revoke", shop+"&token="+bank), "400 ")
+	r.contains(r.post("/token", shop), "400 ", "unsupported_grant_type")
+}
+
+func TestErrorsThatLastAreNotRetryable(t *testing.T) {
+	for code, want := range map[string]string{
+		"permission_denied": `403 {"error":"unauthorized_client"`, "unauthenticated": `500 {"error":"server_error"`,
+	} {
+		node := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusForbidden)
+			fmt.Fprintf(w, `{"code":%q}`, code)
+		}))
+		node.Config.Protocols = new(http.Protocols)
+		node.Config.Protocols.SetHTTP1(true)
+		node.Config.Protocols.SetUnencryptedHTTP2(true)
+		node.Start()
+		t.Cleanup(node.Close)
+		r := start(t, "", func(c *gateway.Config) { c.Nodes, c.Client.Addrs = connect(t, node.URL), []string{node.URL} })
+		token := r.issue("shop", "ada", nil)
+		r.contains(r.post("/revoke", token), want)
+		r.contains(r.post("/introspect", token), want)
+	}
+}
+
+func TestAuthlibAcceptsTheMetadata(t *testing.T) {
+	python := func(code string) *exec.Cmd { return exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", code) }
+	if python("import authlib").Run() != nil && os.Getenv("CI") != "true" {
+		t.Skip("needs python3-authlib")
+	}
+	for host, issuer := range map[string]string{"localhost:7480": "", "gateway:7480": "https://auth.example/"} {
+		r := start(t, "", func(c *gateway.Config) { c.OAuthIssuer, c.AnyHost = issuer, true })
+		validate := python(`import json, sys
+from authlib.oauth2.rfc8414 import AuthorizationServerMetadata
+AuthorizationServerMetadata(json.load(sys.stdin)).validate()`)
+		validate.Stdin = r.ask("GET", "http://"+host+"/.well-known/oauth-authorization-server", "").Body
+		if out, err := validate.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v: %s", host, err, out)
+		}
+	}
+}
