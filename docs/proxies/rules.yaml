@@ -1,6 +1,7 @@
 # Paths that no rule opens need a valid token. See ../RULES.md.
 rules:
   - path: /login
+    exact: true
     access: public
   - path: /static
     access: public

@@ -1,44 +1,51 @@
+// A web application with log-in and log-out, for Node 18 or later. See ../GATEWAYS.md.
 const { createServer } = require("node:http");
 const { randomUUID } = require("node:crypto");
 const { text } = require("node:stream/consumers");
 
-const LOG_IN = "<form method=post action=/login><input name=user> <input name=password type=password> <button>Log in</button></form>";
+const LOG_IN = `<form method=post action=/login>
+<input name=user> <input name=password type=password> <button>Log in</button></form>`;
 const LOG_OUT = "<form method=post action=/logout><button>Log out</button></form>";
 const escapeHTML = (text) => text.replace(/[&<>"']/g, (c) => `&#${c.charCodeAt(0)};`);
 
-// Returns the answer of the first node that has one, or null.
+// Returns the response of the first node that has one, or null.
 async function call(method, message, seconds) {
   const headers = { "Content-Type": "application/json", Authorization: "Bearer " + process.env.KEYQUORUM_API_TOKEN };
   for (const node of (process.env.KEYQUORUM_ADDR || "http://127.0.0.1:7400").split(",")) {
     try {
-      const request = { method: "POST", headers, body: JSON.stringify(message), signal: AbortSignal.timeout(seconds * 1000) };
-      const answer = await fetch(`${node}/keyquorum.v1.TokenService/${method}`, request);
-      if (answer.ok) return await answer.json();
-      console.error(method, "at", node, await answer.text());
+      const signal = AbortSignal.timeout(seconds * 1000);
+      const request = { method: "POST", headers, body: JSON.stringify(message), signal };
+      const response = await fetch(`${node}/keyquorum.v1.TokenService/${method}`, request);
+      if (response.ok) return await response.json();
+      console.error(method, "at", node, await response.text());
     } catch (error) { console.error(method, "at", node, error); }
   }
   return null;
 }
 
 async function logIn(user, password) {
-  if (user !== "ada" || password !== "lovelace") return [401, "Wrong name or password." + LOG_IN]; // look into your own database here
-  const answer = await call("Issue", { user, session: randomUUID(), ttl: "8h" }, 10);
-  if (!answer) return [503, "Please try again." + LOG_IN];
-  const cookie = `__Host-session=${answer.token}; Path=/; HttpOnly; Secure; SameSite=Lax`;
+  // Look into your own database here.
+  if (user !== "ada" || password !== "lovelace") return [401, "Wrong name or password." + LOG_IN];
+  const response = await call("Issue", { user, session: randomUUID(), ttl: "8h" }, 10);
+  if (!response) return [503, "Please try again." + LOG_IN];
+  const cookie = `__Host-session=${response.token}; Path=/; HttpOnly; Secure; SameSite=Lax`;
   return [303, "", { Location: "/", "Set-Cookie": cookie }];
 }
 
 async function logOut(user, session) {
-  if (!await call("Revoke", { user, session }, 30)) return [503, "You may still be logged in. Please try again." + LOG_OUT];
+  if (!await call("Revoke", { user, session }, 30)) {
+    return [503, "You may still be logged in. Please try again." + LOG_OUT];
+  }
   return [303, "", { Location: "/login" }];
 }
 
-// Returns 200, the user and the session. Or 401: nobody is logged in. 403: the user may not see this page. 503: nobody can tell now.
-async function guard(path, { cookie = "", host = "" }) {
-  const headers = { Cookie: cookie, "X-Forwarded-Host": host, "X-Forwarded-Uri": path };
+// Returns the gateway's status (200, 401, 403 or 503), the user and the session.
+async function guard(method, path, { cookie = "", host = "" }) {
+  const headers = { Cookie: cookie, "X-Forwarded-Method": method, "X-Forwarded-Host": host, "X-Forwarded-Uri": path };
   try {
-    const answer = await fetch("http://127.0.0.1:7480/auth", { headers, signal: AbortSignal.timeout(15000) });
-    return [answer.status, ...["X-Auth-User", "X-Auth-Session"].map((name) => decodeURIComponent(answer.headers.get(name) || ""))];
+    const response = await fetch("http://127.0.0.1:7480/auth", { headers, signal: AbortSignal.timeout(15000) });
+    const identity = ["X-Auth-User", "X-Auth-Session"].map((name) => response.headers.get(name) || "");
+    return [response.status, ...identity.map(decodeURIComponent)];
   } catch (error) {
     console.error("the gateway:", error);
     return [503, "", ""];
@@ -54,15 +61,17 @@ async function page(request) {
     return logIn(form.get("user"), form.get("password"));
   }
   if (url === "/login") return [200, LOG_IN];
-  const [status, user, session] = await guard(url, headers);
+  const [status, user, session] = await guard(method, url, headers);
   if (status === 401) return [303, "", { Location: "/login" }];
   if (status === 403) return [403, "You may not see this page."];
-  if (!user) return [503, "You may still be logged in. Please try again."];
+  if (status !== 200) return [503, "You may still be logged in. Please try again."];
+  if (!user) return [200, "Hello, guest." + LOG_IN];
   if (url === "/logout" && method === "POST") return logOut(user, session);
   return [200, `Hello, ${escapeHTML(user)}.` + LOG_OUT];
 }
 
 createServer((request, response) => {
-  const send = ([status, body, headers]) => response.writeHead(status, { "Content-Type": "text/html; charset=utf-8", ...headers }).end(body);
+  const always = { "Content-Type": "text/html; charset=utf-8", "Cache-Control": "no-store" };
+  const send = ([status, body, headers]) => response.writeHead(status, { ...always, ...headers }).end(body);
   page(request).then(send).catch((error) => { console.error(error); response.destroy(); });
 }).listen(3000, "127.0.0.1");

@@ -1,16 +1,20 @@
+"""A web application with log-in and log-out, for Python 3.11 or later. See ../GATEWAYS.md."""
 import html, http.client, json, logging, os, secrets, ssl, urllib.parse, urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-LOG_IN = "<form method=post action=/login><input name=user> <input name=password type=password> <button>Log in</button></form>"
+LOG_IN = """<form method=post action=/login>
+<input name=user> <input name=password type=password> <button>Log in</button></form>"""
 LOG_OUT = "<form method=post action=/logout><button>Log out</button></form>"
 TLS = ssl.create_default_context(cafile=os.environ.get("KEYQUORUM_TLS_CA"))
 
 def call(method, message, seconds):
-    """Returns the answer of the first node that has one, or None."""
-    headers = {"Content-Type": "application/json", "Authorization": "Bearer " + os.environ.get("KEYQUORUM_API_TOKEN", "")}
+    """Returns the response of the first node that has one, or None."""
+    token = os.environ.get("KEYQUORUM_API_TOKEN", "")
+    headers = {"Content-Type": "application/json", "Authorization": "Bearer " + token}
     for node in os.environ.get("KEYQUORUM_ADDR", "http://127.0.0.1:7400").split(","):
         try:
-            request = urllib.request.Request(f"{node}/keyquorum.v1.TokenService/{method}", json.dumps(message).encode(), headers)
+            url = f"{node}/keyquorum.v1.TokenService/{method}"
+            request = urllib.request.Request(url, json.dumps(message).encode(), headers)
             return json.load(urllib.request.urlopen(request, timeout=seconds, context=TLS))
         except urllib.error.HTTPError as error:
             logging.error("%s at %s: %s", method, node, error.read())
@@ -20,10 +24,10 @@ def call(method, message, seconds):
 def log_in(user, password):
     if (user, password) != ("ada", "lovelace"):  # look into your own database here
         return 401, "Wrong name or password." + LOG_IN
-    answer = call("Issue", {"user": user, "session": secrets.token_urlsafe(), "ttl": "8h"}, 10)
-    if not answer:
+    response = call("Issue", {"user": user, "session": secrets.token_urlsafe(), "ttl": "8h"}, 10)
+    if not response:
         return 503, "Please try again." + LOG_IN
-    cookie = f"__Host-session={answer['token']}; Path=/; HttpOnly; Secure; SameSite=Lax"
+    cookie = f"__Host-session={response['token']}; Path=/; HttpOnly; Secure; SameSite=Lax"
     return 303, "", ("Location", "/"), ("Set-Cookie", cookie)
 
 def log_out(user, session):
@@ -31,14 +35,16 @@ def log_out(user, session):
         return 503, "You may still be logged in. Please try again." + LOG_OUT
     return 303, "", ("Location", "/login")
 
-def guard(path, headers):
-    """Returns 200, the user and the session. Or 401: nobody is logged in. 403: the user may not see this page. 503: nobody can tell now."""
-    question = {"Cookie": headers.get("Cookie", ""), "X-Forwarded-Host": headers.get("Host", ""), "X-Forwarded-Uri": path}
+def guard(method, path, headers):
+    """Returns the gateway's status (200, 401, 403 or 503), the user and the session."""
+    question = {"Cookie": headers.get("Cookie", ""), "X-Forwarded-Method": method,
+                "X-Forwarded-Host": headers.get("Host", ""), "X-Forwarded-Uri": path}
     try:
         gateway = http.client.HTTPConnection("127.0.0.1:7480", timeout=15)
         gateway.request("GET", "/auth", headers=question)
-        answer = gateway.getresponse()
-        return answer.status, *(urllib.parse.unquote(answer.headers.get(name, "")) for name in ("X-Auth-User", "X-Auth-Session"))
+        response = gateway.getresponse()
+        identity = (response.headers.get(name, "") for name in ("X-Auth-User", "X-Auth-Session"))
+        return response.status, *map(urllib.parse.unquote, identity)
     except Exception as error:
         logging.error("the gateway: %s", error)
         return 503, "", ""
@@ -54,13 +60,15 @@ class Shop(BaseHTTPRequestHandler):
             return log_in(form.get("user"), form.get("password"))
         if self.path == "/login":
             return 200, LOG_IN
-        status, user, session = guard(self.path, self.headers)
+        status, user, session = guard(self.command, self.path, self.headers)
         if status == 401:
             return 303, "", ("Location", "/login")
         if status == 403:
             return 403, "You may not see this page."
-        if not user:
+        if status != 200:
             return 503, "You may still be logged in. Please try again."
+        if not user:
+            return 200, "Hello, guest." + LOG_IN
         if self.path == "/logout" and self.command == "POST":
             return log_out(user, session)
         return 200, f"Hello, {html.escape(user)}." + LOG_OUT
@@ -68,7 +76,7 @@ class Shop(BaseHTTPRequestHandler):
     def do_GET(self):
         status, text, *headers = self.page()
         self.send_response(status)
-        for name, value in [("Content-Type", "text/html; charset=utf-8"), *headers]:
+        for name, value in [("Content-Type", "text/html; charset=utf-8"), ("Cache-Control", "no-store"), *headers]:
             self.send_header(name, value)
         self.end_headers()
         self.wfile.write(text.encode())

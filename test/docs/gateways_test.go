@@ -57,6 +57,9 @@ func (s site) ask(page, form string, cookie *http.Cookie) (answer string, set []
 	if err != nil {
 		s.Fatal(err)
 	}
+	if res.Header.Get("Cache-Control") != "no-store" {
+		s.Errorf("a cache may keep %s", page)
+	}
 	return res.Status[:4] + res.Header.Get("Location") + string(text), res.Cookies()
 }
 
@@ -78,24 +81,33 @@ func (s site) logIn() *http.Cookie {
 }
 
 func TestApplicationsInOtherLanguages(t *testing.T) {
-	for _, c := range []struct{ language, interpreter, flag string }{{"python", "python3", "-c"}, {"js", "node", "-e"}} {
-		t.Run(c.language, func(t *testing.T) {
-			interpreter, code := e2e.Program(t, c.interpreter), blocks(t, "GATEWAYS.md", c.language)
-			if len(code) != 1 {
-				t.Fatalf("the page has %d blocks of %s", len(code), c.language)
+	for file, program := range map[string]string{"shop.py": "python3", "shop.js": "node"} {
+		t.Run(file, func(t *testing.T) {
+			interpreter := e2e.Program(t, program)
+			code, err := os.ReadFile("../../docs/proxies/" + file)
+			if err != nil {
+				t.Fatal(err)
 			}
 			cluster := clienttest.New(t)
 			gateway, address := e2e.FreeAddress("127.0.0.1"), e2e.FreeAddress("127.0.0.1")
 			_, port, _ := strings.Cut(address, ":")
-			start(t, e2e.Binary(t), "gateway", "--listen", gateway, "--addr", cluster.Addrs()[0])
+			start(t, e2e.Binary(t), "gateway", "--listen", gateway, "--addr", cluster.Addrs()[0],
+				"--rules", "../../docs/proxies/rules.yaml",
+				"--url-from", "x-forwarded-uri", "--method-from", "x-forwarded-method")
 			withTLS(t, cluster) // for the application: the gateway knows nodes by their certificates
-			start(t, interpreter, c.flag, strings.NewReplacer("127.0.0.1:7480", gateway, "3000", port).Replace(code[0]))
+			path := t.TempDir() + "/" + file
+			code = []byte(strings.NewReplacer("127.0.0.1:7480", gateway, "3000", port).Replace(string(code)))
+			if err := os.WriteFile(path, code, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			start(t, interpreter, path)
 			s := site{t, "http://" + address, "same-origin"}
 			e2e.Await(t, "the application and the gateway", func() bool {
 				answer, _ := s.ask("/", "", nil)
 				return answer == "303 /login"
 			})
 			s.expect("200 <form", "/login", "", nil)
+			s.expect("200 Hello, guest", "/news", "", nil)
 			s.expect("401 Wrong", "/login", "user=ada&password=x", nil)
 			s.expect("303 /login", "/../livez", "", nil) // a page of the gateway that everybody can see
 			site{t, s.url, "cross-site"}.expect("403", "/login", "user=ada&password=lovelace", nil)

@@ -25,10 +25,23 @@ import (
 func forEach(t *testing.T, test func(t *testing.T, p proxy)) {
 	t.Helper()
 	for _, p := range proxies {
-		t.Run(p.section, func(t *testing.T) {
+		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
 			test(t, p)
 		})
+	}
+}
+
+// forEachReal leaves out the stand-ins.
+func forEachReal(t *testing.T, test func(t *testing.T, p proxy)) {
+	t.Helper()
+	for _, p := range proxies {
+		if p.standIn == nil {
+			t.Run(p.name, func(t *testing.T) {
+				t.Parallel()
+				test(t, p)
+			})
+		}
 	}
 }
 
@@ -130,14 +143,15 @@ func TestOnlyRequestsWithAValidTokenReachTheApplication(t *testing.T) {
 			{"expired", "GET", "/", bearer(expired), 0, 401},
 			{"revoked", "GET", "/", bearer(revoked), 0, 401},
 			{"another audience", "GET", "/", bearer(r.issue("bank", "ada", nil)), 0, 403},
-			{"two headers", "GET", "/", with(ada, "Authorization", "Bearer "+token, "Bearer "+token), 0, some4xx},
-			{"header and cookie", "GET", "/", with(ada, "Cookie", "session="+token), 0, 401},
+			{"two headers", "GET", "/", with(ada, "Authorization", "Bearer "+token, admin.Get("Authorization")), 0, some4xx},
+			{"header and cookie", "GET", "/", with(ada, "Cookie", "session="+token), 0, 200},
+			{"two users", "GET", "/", with(admin, "Cookie", "session="+token), 0, 401},
 			{"a token of 6 KiB", "GET", "/", bearer(long), 0, 200},
 			{"rubbish of 8 KiB", "GET", "/", bearer(strings.Repeat("x", 8<<10)), 0, some4xx},
 			{"rubbish of 1 MiB", "GET", "/", bearer(strings.Repeat("x", 1<<20)), 0, some4xx},
 			{"a body of 100 MB", "POST", "/", ada, 100e6, 200},
 			{"a body of 100 MB without a token", "POST", "/", nil, 100e6, some4xx},
-			{"the log-in page", "GET", "/login", http.Header{"X-Auth-User": {"forged"}}, 0, 200},
+			{"the log-in page", "GET", "/login", nil, 0, 200},
 			{"a page of administrators", "GET", "/admin/", ada, 0, 403},
 			{"a page of administrators, for one", "GET", "/admin/", admin, 0, 200},
 			{"a page of administrators, with a query", "GET", "/admin?x", ada, 0, 403},
@@ -158,14 +172,17 @@ func TestOnlyRequestsWithAValidTokenReachTheApplication(t *testing.T) {
 			if (got != nil) != (c.want == 200) {
 				t.Errorf("%s: the application got %v", c.name, got)
 			}
-			if got != nil && (got.method != c.method || got.uri != c.path && p.section != "Apache" || got.body != c.body) {
+			if got != nil && (got.method != c.method || got.uri != c.path || got.body != c.body) {
 				t.Errorf("%s: the application got %s %s with %d bytes", c.name, got.method, got.uri, got.body)
 			}
 		}
-		if _, got := r.send("GET", "/admin/", admin, 0); p.standIn == nil && (got == nil || got.header.Get("X-Auth-Plan") != "pro") {
+		if _, got := r.send("GET", "/admin/", admin, 0); got == nil || got.header.Get("X-Auth-Plan") != "pro" {
 			t.Errorf("with the header of a rule, the application got %v", got)
 		}
 		for _, method := range []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "PROPFIND"} {
+			if method == "OPTIONS" && p.name == "APISIX" { // its CORS plugin answers them all
+				continue
+			}
 			if status, got := r.send(method, "/", nil, 0); status != 401 || got != nil {
 				t.Errorf("%s without a token: %d, and the application got %v", method, status, got)
 			}
@@ -180,17 +197,56 @@ func TestOnlyRequestsWithAValidTokenReachTheApplication(t *testing.T) {
 	})
 }
 
-func TestOnlyTheLogInPageIsOpen(t *testing.T) {
+func TestPathsThatOnlyLookPublicAreGuarded(t *testing.T) {
 	forEach(t, func(t *testing.T, p proxy) {
 		r := p.start(t)
 		for _, path := range []string{
-			"/login?next=/", "/login/", "/login/x", "/login;x", "/LOGIN", "//login", "/admin/../login", "/admin/%2e%2e/login", "/admin/..%2flogin", "/login/../admin", "/login/%2e%2e/admin", "/login/..%2fadmin",
+			"/loginx", "/LOGIN", "//login", "/cart?/login", "/admin/../login", "/admin/%2e%2e/login",
+			"/admin/..%2flogin", "/login/../admin", "/login/%2e%2e/admin", "/login/..%2fadmin", "/static/..;/cart",
+			"/login/x", "/login;x", "/.keyquorum/auth", "/.keyquorum/cors",
 		} {
-			status, got := r.send("GET", path, nil, 0)
-			if got != nil && got.uri != "/login" && got.uri != "/login?next=/" {
-				t.Errorf("%s: %d, and the application got %s", path, status, got.uri)
+			if status, got := r.send("GET", path, nil, 0); status/100 != 4 || got != nil {
+				t.Errorf("%s: %d, and the application got %v", path, status, got)
 			}
 		}
+	})
+}
+
+// Header lines in a location replace all of the server's, including those that overwrite the identity.
+func TestNginxRefusesAForgedUserInALocationWithOwnHeaders(t *testing.T) {
+	p := proxies[0]
+	p.changes = []string{
+		"location / {", `location / { proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;`,
+	}
+	r := p.start(t)
+	ada := cookie(r.issue("shop", "ada", nil))
+	for path, header := range map[string]http.Header{"/": ada, "/login": ada, "/news": {}} {
+		if res := r.fetch("GET", path, with(header, "X-Auth-User", "bob")); res.status != 403 || res.got != nil {
+			t.Errorf("%s: %d, and the application got %v", path, res.status, res.got)
+		}
+	}
+}
+
+func TestReleasedConfigurationsStillWork(t *testing.T) {
+	forEachReal(t, func(t *testing.T, p proxy) {
+		p.released = true
+		r := p.start(t)
+		token := r.issue("shop", "ada", nil)
+		ada, admin := cookie(token), cookie(r.issue("shop", "bob", map[string]string{"role": "admin"}))
+		forged := with(with(ada, "X-Forwarded-Uri", "/"), "X-Original-Url", "http://shop.example/")
+		for _, c := range []struct {
+			path   string
+			header http.Header
+			want   int
+		}{
+			{"/login", nil, 200}, {"/", nil, 401}, {"/", ada, 200}, {"/loans", ada, 403},
+			{"/admin", admin, 200}, {"/admin", ada, 403}, {"/admin", forged, 403},
+		} {
+			if res := r.fetch("GET", c.path, c.header); res.status != c.want || (res.got != nil) != (c.want == 200) {
+				t.Errorf("%s, want %d: %+v", c.path, c.want, res)
+			}
+		}
+		r.forge("/", "X-Auth-User", token)
 	})
 }
 
@@ -208,6 +264,8 @@ func TestOddRequestsAreGuardedToo(t *testing.T) {
 			{"GET http://shop.example/admin HTTP/1.1", "Host: shop.example", ada},
 			{"GET http://bank.example/ HTTP/1.1", "Host: shop.example", ada},
 			{"GET / HTTP/1.1", "Host: bank.example:80:80", ada},
+			{"GET / HTTP/1.1", "Host: open.example", "Host: shop.example"},
+			{"GET / HTTP/1.0", "X-Forwarded-Host: open.example"},
 		} {
 			if _, got := r.sendRaw(request); got != nil {
 				t.Errorf("%s: the application got %s %s", request[0], got.method, got.uri)
@@ -221,6 +279,10 @@ func TestOddRequestsAreGuardedToo(t *testing.T) {
 		}
 		if _, got := r.sendRaw([]string{"GET / HTTP/1.1", "Host: shop.example", ada, "Connection: close, X-Auth-User"}); p.standIn == nil && got != nil && got.header.Get("X-Auth-User") != "ada" {
 			t.Error("the client removed the user")
+		}
+		_, guest := r.sendRaw([]string{"GET / HTTP/1.1", "Host: open.example:1@shop.example"})
+		if guest != nil && guest.host != "open.example" {
+			t.Errorf("a guest reached the host %s", guest.host)
 		}
 		upgrade := []string{"GET /login HTTP/1.1", "Host: shop.example", "Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABkAAQAAP__"}
 		if _, got := r.sendRaw(upgrade); p.standIn == nil && got != nil && strings.Contains(got.header.Get("Upgrade"), "h2c") {
@@ -275,16 +337,15 @@ func TestNobodyCanForgeAnIdentity(t *testing.T) {
 			"X-Auth-User", "x-auth-user", "X-AUTH-USER", "X_Auth_User", "x_auth_user", "X-Auth_User", "X_Auth-User", "X.Auth.User", "X-Auth-Session",
 		} {
 			r.forge("/", name, token)
-			if p.standIn == nil {
-				r.forge("/login", name, "")
-			}
+			r.forge("/login", name, "")
+			r.forge("/news", name, "")
 		}
 		r.forge("/", "X-Auth-Plan", token) // a rule has it, for another page
 		r.forge("/", "X_Auth_Plan", token)
+		r.forge("/login", "X-Auth-Plan", "")
 		if p.standIn == nil { // what applications take for the proxy's
 			r.forge("/login", "SCRIPT_NAME", "")
 			r.forge("/login", "X-Forwarded-Host", "")
-			r.forge("/login", "X-Auth-Plan", "")
 			r.forge("/login", "Forwarded", "")
 		}
 	})
@@ -312,14 +373,14 @@ func (r *rig) forge(path, name, token string) {
 	}
 }
 
-var full = flag.Bool("full", false, "revoke 1000 tokens at each proxy, not 20")
+var full = flag.Bool("full", false, "revoke 1000 tokens at each real proxy, not 20")
 
 func TestTheNextRequestAfterALogOutIsRefused(t *testing.T) {
-	rounds := 20
-	if *full {
-		rounds = 1000
-	}
 	forEach(t, func(t *testing.T, p proxy) {
+		rounds := 20
+		if *full && p.standIn == nil {
+			rounds = 1000
+		}
 		r := p.start(t)
 		for i := range rounds {
 			user := "user" + strconv.Itoa(i)
@@ -348,7 +409,8 @@ func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 		cluster.Found()
 		node := cluster.Nodes[0]
 		r := p.startFor(t, []string{node.Addr()}, false)
-		header := bearer(r.issue("shop", "ada", nil))
+		token := r.issue("shop", "ada", nil)
+		header := bearer(token)
 		status := func() int {
 			status, got := r.send("GET", "/", header, 0)
 			if status != 200 && status/100 != 5 || (status == 200) != (got != nil) {
@@ -365,6 +427,13 @@ func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 			t.Errorf("%d immediately after the cluster was killed: the lease still holds", got)
 		}
 		e2e.Await(t, "the lease to end", func() bool { return status() != 200 })
+		res := r.fetch("GET", "/", with(cookie(token), "Origin", origin))
+		if res.header["Set-Cookie"] != nil || p.standIn == nil && (res.status != 503 || !res.readable()) {
+			t.Errorf("want a 503 that a page can read, and no cookie: %+v", res)
+		}
+		if res := r.fetch("GET", "/login", cookie(token)); res.status != 200 {
+			t.Errorf("a public page: %+v", res)
+		}
 		node.Start()
 		node.AwaitReady()
 		if !e2e.Within(time.Second, func() bool { return status() == 200 }) {
@@ -398,10 +467,7 @@ func (r *rig) hits() (count int) {
 }
 
 func TestUsersCanBeSentToALogInPage(t *testing.T) {
-	forEach(t, func(t *testing.T, p proxy) {
-		if p.standIn != nil {
-			t.Skip("its configuration has no log-in page")
-		}
+	forEachReal(t, func(t *testing.T, p proxy) {
 		r := p.startFor(t, clienttest.New(t).Addrs(), true)
 		res, err := r.client.Get(r.proxy + "/cart")
 		if err != nil {
@@ -409,7 +475,7 @@ func TestUsersCanBeSentToALogInPage(t *testing.T) {
 		}
 		defer res.Body.Close()
 		text, _ := io.ReadAll(res.Body)
-		if location := res.Header.Get("Location"); location != "/login" && string(text) != "the page /login" && !strings.Contains(string(text), "url=/login") {
+		if location := res.Header.Get("Location"); location != "/login" && !strings.Contains(string(text), "url=/login") {
 			t.Errorf("%d, to %q: %s", res.StatusCode, location, text)
 		}
 		if status, _ := r.send("DELETE", "/cart", nil, 0); status != 401 && status != 302 {

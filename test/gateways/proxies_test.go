@@ -2,27 +2,26 @@
 
 package gateways_test
 
-import (
-	"net/http"
-	"testing"
-)
+import "net/http"
 
 // proxy is a program that asks the gateway, or a stand-in for one that Debian does not have.
 type proxy struct {
-	section string   // of the page, which has the configuration
-	files   []string // the names of the page's files
+	name    string
+	files   []string // in docs/proxies; the first names the gateway's flags
 	main    string   // main.conf, for files that are only a part of the whole configuration
 	command []string
-	standIn func(t testing.TB, configuration, gateway, application string) http.Handler
+	standIn func(*rig) http.Handler
 	changes []string // pairs of texts that are replaced in the configuration, as users may do
 	// measured leaves out the wire that counts.
 	measured bool
+	// released takes the files of the first release, from testdata/released.
+	released bool
 }
 
 // In these texts, DIR is the folder of the files.
 var proxies = []proxy{
 	{
-		section: "nginx", files: []string{"shop.conf"}, command: []string{"nginx", "-c", "DIR/main.conf"},
+		name: "nginx", files: []string{"nginx.conf"}, command: []string{"nginx", "-c", "DIR/main.conf"},
 		main: `
 			daemon off;
 			user root;
@@ -33,20 +32,19 @@ var proxies = []proxy{
 				access_log off;
 				client_body_temp_path DIR/body;
 				proxy_temp_path DIR/proxy;
-				include DIR/shop.conf;
+				include DIR/nginx.conf;
 			}`,
-		changes: []string{
-			"location / {", "location / { client_max_body_size 0;",
-			"    auth_request_set $auth_user", "auth_request_set $auth_plan $upstream_http_x_auth_plan; proxy_set_header X-Auth-Plan $auth_plan; auth_request_set $auth_user",
-		},
 	},
 	{
-		section: "Caddy", files: []string{"Caddyfile"}, command: []string{"caddy", "run", "--config", "DIR/Caddyfile"},
-		changes: []string{"copy_headers", "copy_headers X-Auth-Plan"},
+		name: "Caddy", files: []string{"Caddyfile"}, command: []string{"caddy", "run", "--config", "DIR/Caddyfile"},
 	},
-	{section: "HAProxy", files: []string{"keyquorum.lua", "haproxy.cfg"}, command: []string{"haproxy", "-db", "-f", "DIR/haproxy.cfg"}},
 	{
-		section: "Apache", files: []string{"keyquorum.lua", "shop.conf"}, command: []string{"apache2", "-DFOREGROUND", "-f", "DIR/main.conf"},
+		name: "HAProxy", files: []string{"haproxy.cfg", "haproxy.lua"},
+		command: []string{"haproxy", "-db", "-f", "DIR/haproxy.cfg"},
+	},
+	{
+		name: "Apache", files: []string{"apache.conf", "apache.lua"},
+		command: []string{"apache2", "-DFOREGROUND", "-f", "DIR/main.conf"},
 		main: `
 			ServerRoot /usr/lib/apache2
 			ServerName localhost
@@ -60,11 +58,14 @@ var proxies = []proxy{
 			LoadModule proxy_module modules/mod_proxy.so
 			LoadModule proxy_http_module modules/mod_proxy_http.so
 			LoadModule lua_module modules/mod_lua.so
+			LoadModule headers_module modules/mod_headers.so
 			Listen PORT
-			Include DIR/shop.conf`,
+			Include DIR/apache.conf`,
 	},
-	{section: "Traefik", standIn: traefik},
-	{section: "Envoy", standIn: envoy},
-	{section: "Istio", standIn: istio},
-	{section: "Kong", standIn: kong},
+	{name: "Traefik", files: []string{"traefik.yaml"}, standIn: traefik},
+	{name: "Envoy", files: []string{"envoy.yaml"}, standIn: envoy},
+	{name: "Istio", files: []string{"istio.yaml", "istio-mesh.yaml"}, standIn: istio},
+	{name: "Kong", files: []string{"kong.yaml"}, standIn: kong},
+	{name: "APISIX", files: []string{"apisix.yaml", "apisix-config.yaml"}, standIn: apisix},
+	{name: "ingress-nginx", files: []string{"ingress-nginx.yaml"}, standIn: ingressNginx},
 }

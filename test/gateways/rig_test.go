@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package gateways_test sends requests through proxies that ask `keyquorum gateway`. Their configurations are those in docs/GATEWAYS.md, as
-// they stand there, except for ports and paths.
+// Package gateways_test sends requests through proxies that ask `keyquorum gateway`. It runs the files in
+// docs/proxies as they stand, except for ports and paths.
 package gateways_test
 
 import (
@@ -15,7 +15,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -62,35 +61,67 @@ func (p proxy) startFor(t testing.TB, nodes []string, withLogIn bool) *rig {
 	server := httptest.NewServer(r.app)
 	t.Cleanup(server.Close)
 
-	gateway := e2e.FreeAddress("127.0.0.1")
-	r.write("rules.yaml", blocks(t, "Rules for single pages")[0]+"  - {path: /loans, audience: bank}\n")
-	r.pid = r.run(e2e.Binary(t), "gateway", "--listen", gateway, "--addr", strings.Join(nodes, ","), "--audience", "shop", "--cookie-name", "session", "--rules", r.dir+"/rules.yaml")
-	awaitPort(t, gateway)
-	if r.wire = newWire(t, gateway); p.measured {
-		r.wire.address = gateway
-	}
-
-	code := blocks(t, p.section)
-	if p.standIn != nil {
-		server := httptest.NewServer(p.standIn(t, code[0], r.wire.address, server.URL))
-		t.Cleanup(server.Close)
-		r.proxy = server.URL
-		return r
-	}
+	r.startGateway(p)
 	address := e2e.FreeAddress("127.0.0.1")
 	r.proxy = "http://" + address
-	changes := strings.NewReplacer(append(p.changes, "/etc/apache2/", r.dir+"/", "/etc/haproxy/", r.dir+"/", "7480", port(r.wire.address), "3000", port(server.Listener.Addr().String()))...)
-	for i, name := range p.files {
-		text := regexp.MustCompile(`\b80\b`).ReplaceAllString(code[i], port(address))
-		if withLogIn {
-			text = regexp.MustCompile(`(?m)^(\s*)#(\S|\t)`).ReplaceAllString(text, "$1$2")
-		}
-		r.write(name, changes.Replace(text))
+	r.configure(p, withLogIn, map[string]string{
+		"80": port(address), "7480": port(r.wire.address), "3000": port(server.Listener.Addr().String()),
+	})
+	if p.standIn != nil {
+		standIn := httptest.NewServer(p.standIn(r))
+		t.Cleanup(standIn.Close)
+		r.proxy = standIn.URL
+		return r
 	}
 	r.write("main.conf", strings.NewReplacer("DIR", r.dir, "PORT", port(address)).Replace(p.main))
 	r.run(e2e.Program(t, p.command[0]), strings.Fields(strings.ReplaceAll(strings.Join(p.command[1:], " "), "DIR", r.dir))...)
+	t.Cleanup(server.CloseClientConnections) // a proxy waits for open streams before it exits
 	awaitPort(t, address)
 	return r
+}
+
+func (p proxy) path(file string) string {
+	if p.released {
+		return "testdata/released/" + file
+	}
+	return "../../docs/proxies/" + file
+}
+
+// startGateway runs the command that the proxy's configuration names, with some more rules.
+func (r *rig) startGateway(p proxy) {
+	r.Helper()
+	rules := r.read(p.path("rules.yaml")) +
+		"  - {host: bank.example, audience: bank, cookie: bank}\n  - {path: /loans, audience: bank}\n"
+	flags := "--rules rules.yaml"
+	if !p.released {
+		rules += "  - {path: /catalog, methods: [GET], access: public}\n  - {host: open.example, access: public}\n"
+		flags = regexp.MustCompile(`# keyquorum gateway (.*)`).FindStringSubmatch(r.read(p.path(p.files[0])))[1] +
+			" --cookie-domain shop.example --cors-origin " + origin
+	}
+	r.write("rules.yaml", rules)
+	address := e2e.FreeAddress("127.0.0.1")
+	r.pid = r.run(e2e.Binary(r), append(strings.Fields("gateway "+flags), "--listen", address,
+		"--addr", strings.Join(r.nodes, ","), "--audience", "shop", "--cookie-name", "session")...)
+	awaitPort(r, address)
+	if r.wire = newWire(r, address); p.measured {
+		r.wire.address = address
+	}
+}
+
+// configure copies the proxy's files, with other ports and paths.
+func (r *rig) configure(p proxy, withLogIn bool, ports map[string]string) {
+	r.Helper()
+	for _, name := range p.files {
+		text := strings.NewReplacer(p.changes...).Replace(r.read(p.path(name)))
+		text = regexp.MustCompile(`\b(80|7480|3000)\b`).ReplaceAllStringFunc(text, func(port string) string {
+			return ports[port]
+		})
+		text = regexp.MustCompile(`/etc/(apache|haproxy)2?/\w+\.lua`).ReplaceAllString(text, r.dir+"/$1.lua")
+		if withLogIn {
+			text = regexp.MustCompile(`(?m)^(\s*)#(\S|\t)`).ReplaceAllString(text, "$1$2")
+		}
+		r.write(name, text)
+	}
 }
 
 // clientFor returns a client of the cluster that issues and verifies tokens for an audience.
@@ -113,6 +144,15 @@ func port(address string) string {
 	return port
 }
 
+func (r *rig) read(path string) string {
+	r.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		r.Fatal(err)
+	}
+	return string(text)
+}
+
 func (r *rig) write(name, text string) {
 	r.Helper()
 	if err := os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o644); err != nil {
@@ -125,7 +165,7 @@ func (r *rig) run(path string, args ...string) int {
 	r.Helper()
 	var said strings.Builder
 	cmd := exec.CommandContext(context.WithoutCancel(r.Context()), path, args...)
-	cmd.Stdout, cmd.Stderr = &said, &said
+	cmd.Dir, cmd.Stdout, cmd.Stderr = r.dir, &said, &said
 	cmd.Env = append(os.Environ(), "HOME="+r.dir, "CADDY_ADMIN=unix/"+r.dir+"/admin")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := cmd.Start(); err != nil {
@@ -147,53 +187,6 @@ func awaitPort(t testing.TB, address string) {
 		conn, err := net.DialTimeout("tcp", address, time.Second)
 		return err == nil && conn.Close() == nil
 	})
-}
-
-// blocks returns the code in a section of the page.
-func blocks(t testing.TB, section string) (code []string) {
-	t.Helper()
-	page, err := os.ReadFile("../../docs/GATEWAYS.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, text, _ := strings.Cut(string(page), "\n## "+section+"\n")
-	text, _, _ = strings.Cut(text, "\n## ")
-	for _, found := range regexp.MustCompile("(?s)```[a-z]+\n(.*?)```").FindAllStringSubmatch(text, -1) {
-		code = append(code, found[1])
-	}
-	if len(code) == 0 {
-		t.Fatalf("the page has no code for %s", section)
-	}
-	return code
-}
-
-// application notes what it gets.
-type application struct {
-	mu  sync.Mutex
-	got *got
-}
-
-type got struct {
-	method, host, uri string
-	header            http.Header
-	body              int64
-}
-
-// ServeHTTP implements http.Handler.
-func (a *application) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	n, _ := io.Copy(io.Discard, r.Body)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.got = &got{r.Method, r.Host, r.RequestURI, r.Header, n}
-	_, _ = io.WriteString(w, "the page "+r.URL.Path)
-}
-
-// take returns what the application got since the last call; nil for nothing.
-func (a *application) take() *got {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	defer func() { a.got = nil }()
-	return a.got
 }
 
 // wire passes connections on to the gateway, and counts them, and the bytes that are sent there.

@@ -2,8 +2,13 @@
 
 package gateways_test
 
+// A stand-in models a proxy that Debian does not package. It knows the proxy's built-in behaviour, and takes the
+// rest from the configuration files. This file has the parts that the stand-ins share.
+
 import (
+	"cmp"
 	"context"
+	"errors"
 	"io"
 	"maps"
 	"net/http"
@@ -11,197 +16,171 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"testing"
 
 	"go.yaml.in/yaml/v3"
 )
 
-// contract is how a proxy asks whether it can pass a request on.
-type contract struct {
-	// ask changes the request to the gateway, which begins as a copy of the client's, without its body.
-	ask func(req *http.Request)
-	// passes reports whether the application gets a header field of the answer.
-	passes func(name string) bool
-	// onError is the status if the gateway cannot be reached, or answers with 5xx; 0 for the answer's.
-	onError int
+// documents decodes a YAML file of the rig.
+func documents[T any](r *rig, name string) (all []T) {
+	r.Helper()
+	for d := yaml.NewDecoder(strings.NewReader(r.read(r.dir + "/" + name))); ; {
+		var one T
+		if err := d.Decode(&one); errors.Is(err, io.EOF) {
+			return all
+		} else if err != nil {
+			r.Fatalf("%s: %v", name, err)
+		}
+		all = append(all, one)
+	}
 }
 
-// serve returns a proxy that keeps to the contract. It passes all requests for /login on.
-func (c contract) serve(gateway, application string) http.Handler {
-	to, _ := url.Parse(application)
-	app := httputil.NewSingleHostReverseProxy(to)
+// names selects headers by regular expressions for their names.
+type names []string
+
+var everyName = names{".*"}
+
+func (n names) of(h http.Header) http.Header {
+	selected, pattern := h.Clone(), regexp.MustCompile("(?i)^("+strings.Join(n, "|")+")$")
+	maps.DeleteFunc(selected, func(name string, _ []string) bool { return !pattern.MatchString(name) })
+	return selected
+}
+
+// upstream passes requests on to an address.
+func upstream(address string) http.Handler {
+	return httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(address, "http://")})
+}
+
+// convention is how a proxy tells the gateway the URL and the method.
+type convention int
+
+const (
+	inPath convention = iota
+	inForwardedHeaders
+	inOriginalHeaders
+)
+
+// subrequest is a proxy's step that asks the gateway.
+type subrequest struct {
+	url        string
+	convention convention
+	trusting   bool // keeps a client's X-Forwarded-* headers
+
+	toGateway     names // of the request
+	toApplication names // of the gateway's response
+	onAllow       names // of the gateway's response, for the client
+	onDeny        names
+
+	onError int  // the status if the gateway is unreachable
+	hide5xx bool // treats a 5xx from the gateway the same way
+}
+
+func (s subrequest) request(r *http.Request) *http.Request {
+	req, _ := http.NewRequestWithContext(context.WithoutCancel(r.Context()), http.MethodGet, s.url, nil)
+	req.Header = s.toGateway.of(r.Header)
+	switch s.convention {
+	case inPath:
+		req.Method, req.Host, req.URL.Opaque = r.Method, r.Host, req.URL.Path+r.URL.RequestURI()
+	case inForwardedHeaders:
+		for name, value := range map[string]string{"Method": r.Method, "Host": r.Host, "Uri": r.URL.RequestURI()} {
+			if name = "X-Forwarded-" + name; !s.trusting || req.Header.Get(name) == "" {
+				req.Header.Set(name, value)
+			}
+		}
+	case inOriginalHeaders:
+		req.Header.Set("X-Original-Url", "http://"+r.Host+r.URL.RequestURI())
+		req.Header.Set("X-Original-Method", r.Method)
+	}
+	return req
+}
+
+// ask returns the status and the headers of a response, or 0 if there is none.
+func ask(req *http.Request) (int, http.Header) {
+	res, err := http.DefaultTransport.RoundTrip(req)
+	if err != nil {
+		return 0, nil
+	}
+	defer res.Body.Close()
+	_, _ = io.Copy(io.Discard, res.Body) // keeps the connection
+	res.Header.Del("Content-Length")
+	return res.StatusCode, res.Header
+}
+
+func (s subrequest) before(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/login" {
-			app.ServeHTTP(w, r)
-			return
+		switch status, header := ask(s.request(r)); {
+		case status == 0 || status >= 500 && s.hide5xx:
+			w.WriteHeader(cmp.Or(s.onError, http.StatusForbidden))
+		case status == http.StatusOK || status < 300 && s.convention != inPath: // Envoy accepts only 200
+			maps.Copy(r.Header, s.toApplication.of(header))
+			maps.Copy(w.Header(), s.onAllow.of(header))
+			next.ServeHTTP(w, r)
+		default:
+			maps.Copy(w.Header(), s.onDeny.of(header))
+			w.WriteHeader(status)
 		}
-		req := r.Clone(context.WithoutCancel(r.Context()))
-		req.Body, req.ContentLength, req.RequestURI = nil, 0, ""
-		req.URL.Scheme, req.URL.Host = "http", gateway
-		c.ask(req)
-		res, err := http.DefaultTransport.RoundTrip(req)
-		if err != nil {
-			w.WriteHeader(max(c.onError, http.StatusInternalServerError))
-			return
-		}
-		_, _ = io.Copy(io.Discard, res.Body) // so that the connection is kept
-		_ = res.Body.Close()
-		if res.StatusCode != http.StatusOK {
-			if res.StatusCode >= 500 && c.onError != 0 {
-				res.StatusCode = c.onError
-			}
-			w.WriteHeader(res.StatusCode)
-			return
-		}
-		for name, values := range res.Header {
-			if c.passes(name) {
-				r.Header[name] = values
-			}
-		}
-		app.ServeHTTP(w, r)
 	})
 }
 
-// read decodes a configuration of the page.
-func read(t testing.TB, text string, into any) {
-	t.Helper()
-	if err := yaml.Unmarshal([]byte(text), into); err != nil {
-		t.Fatal(err)
+// ownCORS is a proxy's built-in CORS handler.
+type ownCORS struct {
+	origins, methods, headers []string
+	credentials               bool
+	// By default, it answers only preflights, and only those from its origins.
+	anyOptions, anyOrigin bool
+}
+
+func (c ownCORS) before(next http.Handler) http.Handler {
+	if len(c.origins) == 0 {
+		return next
 	}
-}
-
-// below puts the page behind a path, as Envoy does.
-func below(prefix string, req *http.Request) {
-	req.URL.Opaque = prefix + req.URL.RequestURI()
-	req.URL.RawQuery = ""
-}
-
-// traefik sends a GET to the address, with the header fields of the request, and names the page in others.
-func traefik(t testing.TB, text, gateway, application string) http.Handler {
-	t.Helper()
-	var file struct {
-		HTTP struct {
-			Middlewares struct {
-				Keyquorum struct {
-					ForwardAuth struct {
-						Address             string
-						AuthResponseHeaders []string `yaml:"authResponseHeaders"`
-					} `yaml:"forwardAuth"`
-				}
-			}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		origin := r.Header.Get("Origin")
+		allowed := slices.Contains(c.origins, origin)
+		if allowed {
+			w.Header().Set("Access-Control-Allow-Origin", origin)
 		}
-	}
-	read(t, text, &file)
-	cfg := file.HTTP.Middlewares.Keyquorum.ForwardAuth
-	address, err := url.Parse(cfg.Address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return contract{
-		ask: func(req *http.Request) {
-			for name, value := range map[string]string{"Method": req.Method, "Proto": "http", "Host": req.Host, "Uri": req.URL.RequestURI(), "For": "127.0.0.1"} {
-				req.Header.Set("X-Forwarded-"+name, value)
-			}
-			req.Method, req.Host, req.URL = http.MethodGet, "", &url.URL{Scheme: "http", Host: gateway, Path: address.Path}
-		},
-		passes: func(name string) bool { return slices.Contains(cfg.AuthResponseHeaders, name) },
-	}.serve(gateway, application)
-}
-
-// envoy sends the method and the page of the request, and only the header fields that its configuration names, in lower case.
-func envoy(t testing.TB, text, gateway, application string) http.Handler {
-	t.Helper()
-	type patterns struct {
-		Patterns []struct {
-			Exact, Prefix string
-			SafeRegex     struct{ Regex string } `yaml:"safe_regex"`
+		if allowed && c.credentials {
+			w.Header().Set("Access-Control-Allow-Credentials", "true")
 		}
-	}
-	var filter struct {
-		Config struct {
-			StatusOnError struct{ Code string } `yaml:"status_on_error"`
-			Service       struct {
-				PathPrefix string `yaml:"path_prefix"`
-				Request    struct {
-					Allowed patterns `yaml:"allowed_headers"`
-				} `yaml:"authorization_request"`
-				Response struct {
-					Upstream patterns `yaml:"allowed_upstream_headers"`
-				} `yaml:"authorization_response"`
-			} `yaml:"http_service"`
-		} `yaml:"typed_config"`
-	}
-	read(t, text, &filter)
-	matches := func(p patterns, name string) bool {
-		name = strings.ToLower(name)
-		for _, one := range p.Patterns {
-			if one.Exact == name || one.Prefix != "" && strings.HasPrefix(name, one.Prefix) ||
-				one.SafeRegex.Regex != "" && regexp.MustCompile("^("+one.SafeRegex.Regex+")$").MatchString(name) {
-				return true
-			}
+		preflight := c.anyOptions || origin != "" && r.Header.Get("Access-Control-Request-Method") != ""
+		if r.Method == http.MethodOptions && preflight && (allowed || c.anyOrigin) {
+			w.Header().Set("Access-Control-Allow-Methods", strings.Join(c.methods, ","))
+			w.Header().Set("Access-Control-Allow-Headers", strings.Join(c.headers, ","))
+			return
 		}
-		return false
-	}
-	service := filter.Config.Service
-	onError := map[string]int{"ServiceUnavailable": http.StatusServiceUnavailable, "": http.StatusForbidden}[filter.Config.StatusOnError.Code]
-	return contract{
-		ask: func(req *http.Request) {
-			maps.DeleteFunc(req.Header, func(name string, _ []string) bool {
-				return name != "Authorization" && !matches(service.Request.Allowed, name)
-			})
-			below(service.PathPrefix, req)
-		},
-		passes:  func(name string) bool { return matches(service.Response.Upstream, name) },
-		onError: onError,
-	}.serve(gateway, application)
+		next.ServeHTTP(w, r)
+	})
 }
 
-// istio configures Envoy. A header field that ends in * stands for all that begin so.
-func istio(t testing.TB, text, gateway, application string) http.Handler {
-	t.Helper()
-	var mesh struct {
-		Providers []struct {
-			Envoy struct {
-				PathPrefix    string   `yaml:"pathPrefix"`
-				StatusOnError string   `yaml:"statusOnError"`
-				Request       []string `yaml:"includeRequestHeadersInCheck"`
-				Upstream      []string `yaml:"headersToUpstreamOnAllow"`
-			} `yaml:"envoyExtAuthzHttp"`
-		} `yaml:"extensionProviders"`
-	}
-	read(t, text, &mesh)
-	cfg := mesh.Providers[0].Envoy
-	onError, err := strconv.Atoi(cfg.StatusOnError)
-	if err != nil {
-		t.Fatal(err)
-	}
-	matches := func(patterns []string, name string) bool {
-		return slices.ContainsFunc(patterns, func(pattern string) bool {
-			prefix, isPrefix := strings.CutSuffix(pattern, "*")
-			return strings.EqualFold(pattern, name) || isPrefix && strings.HasPrefix(strings.ToLower(name), prefix)
-		})
-	}
-	return contract{
-		ask: func(req *http.Request) {
-			maps.DeleteFunc(req.Header, func(name string, _ []string) bool { return !matches(cfg.Request, name) })
-			below(cfg.PathPrefix, req)
-		},
-		passes:  func(name string) bool { return matches(cfg.Upstream, name) },
-		onError: onError,
-	}.serve(gateway, application)
+// responseHeaders are added to every response.
+type responseHeaders map[string]string
+
+func (h responseHeaders) before(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		for name, value := range h {
+			w.Header().Set(name, value)
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
-// kong sends what the code on the page sends: a GET with the header fields of the request.
-func kong(t testing.TB, text, gateway, application string) http.Handler {
-	t.Helper()
-	return contract{
-		ask: func(req *http.Request) {
-			req.Method = http.MethodGet
-			below("/auth", req)
-		},
-		passes:  func(name string) bool { return strings.Contains(text, `"`+name+`"`) },
-		onError: http.StatusServiceUnavailable,
-	}.serve(gateway, application)
+// likeNginx drops the request headers whose names nginx considers invalid.
+func likeNginx(underscores bool, next http.Handler) http.Handler {
+	valid := names{"[a-z0-9-]+"}
+	if underscores {
+		valid = names{"[a-z0-9_-]+"}
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header = valid.of(r.Header)
+		next.ServeHTTP(w, r)
+	})
+}
+
+// modelled ends the test if a configuration uses something that its stand-in would ignore.
+func (r *rig) modelled(ok bool, what string) {
+	r.Helper()
+	if !ok {
+		r.Fatalf("the stand-in only models %s", what)
+	}
 }

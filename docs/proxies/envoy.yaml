@@ -1,0 +1,62 @@
+# Start Envoy with "envoy -c envoy.yaml", and run:
+# keyquorum gateway --rules rules.yaml --url-from path --method-from request
+
+static_resources:
+  listeners:
+    - address: {socket_address: {address: 0.0.0.0, port_value: 80}}
+      filter_chains:
+        - filters:
+            - name: envoy.filters.network.http_connection_manager
+              typed_config:
+                "@type":
+                  type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+                stat_prefix: shop
+                use_remote_address: true
+                upgrade_configs: [{upgrade_type: websocket}]
+                route_config:
+                  virtual_hosts:
+                    - name: shop
+                      domains: ["*"]
+                      routes:
+                        - match: # preflights
+                            prefix: /
+                            headers:
+                              - {name: ":method", string_match: {exact: OPTIONS}}
+                              - {name: origin, present_match: true}
+                              - {name: access-control-request-method, present_match: true}
+                          route: {cluster: keyquorum, prefix_rewrite: /cors/}
+                          typed_per_filter_config:
+                            envoy.filters.http.ext_authz:
+                              "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
+                              disabled: true
+                        - match: {prefix: /}
+                          route: {cluster: shop, timeout: 0s}
+                http_filters:
+                  - name: envoy.filters.http.ext_authz
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                      status_on_error: {code: ServiceUnavailable}
+                      allowed_headers: # the gateway refuses forged identity headers in any spelling
+                        patterns: [{exact: cookie}, {exact: origin}, {safe_regex: {regex: x.auth.+}}]
+                      http_service:
+                        server_uri: {uri: "http://keyquorum", cluster: keyquorum, timeout: 5s}
+                        path_prefix: /auth
+                        authorization_response:
+                          allowed_upstream_headers:
+                            patterns: [{prefix: x-auth-}]
+                          allowed_client_headers_on_success:
+                            patterns: [{prefix: access-control-}, {exact: vary}, {exact: cache-control}]
+                  - name: envoy.filters.http.router
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+  clusters:
+    - name: keyquorum
+      load_assignment:
+        cluster_name: keyquorum
+        endpoints:
+          - lb_endpoints: [{endpoint: {address: {socket_address: {address: 127.0.0.1, port_value: 7480}}}}]
+    - name: shop
+      load_assignment:
+        cluster_name: shop
+        endpoints:
+          - lb_endpoints: [{endpoint: {address: {socket_address: {address: 127.0.0.1, port_value: 3000}}}}]

@@ -1,0 +1,28 @@
+-- Save as /etc/haproxy/haproxy.lua. It asks the gateway, and leaves the result in variables for haproxy.cfg.
+local variables = {
+    ["x-auth-user"] = "txn.user",
+    ["set-cookie"] = "txn.cookie",
+    ["www-authenticate"] = "txn.challenge",
+    ["access-control-allow-origin"] = "txn.origin",
+}
+
+core.register_action("keyquorum", { "http-req" }, function(txn)
+    local request = txn.http:req_get_headers()
+    local response = core.httpclient():get {
+        url = "http://127.0.0.1:7480/auth",
+        timeout = 2000, -- for each of 4 attempts
+        headers = {
+            authorization = request.authorization,
+            cookie = request.cookie,
+            origin = request.origin,
+            ["x-forwarded-method"] = { txn.sf:method() },
+            ["x-forwarded-host"] = request.host,
+            ["x-forwarded-uri"] = { txn.sf:path() },
+        },
+    }
+    for name, values in pairs(response.headers or {}) do
+        if name:find("^x%-auth%-") then txn.http:req_set_header(name, values[0]) end
+        if variables[name] then txn:set_var(variables[name], values[0]) end
+    end
+    txn:set_var("txn.auth", response.status)
+end)

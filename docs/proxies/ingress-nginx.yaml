@@ -1,0 +1,34 @@
+# Set "global-allowed-response-headers: Cache-Control" in the controller's ConfigMap.
+# In a second container of the controller's pod, run:
+# keyquorum gateway --rules rules.yaml --url-from x-original-url --method-from x-original-method
+
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: shop
+  namespace: shop
+  annotations:
+    nginx.ingress.kubernetes.io/auth-url: http://127.0.0.1:7480/auth
+    nginx.ingress.kubernetes.io/auth-response-headers: X-Auth-User,X-Auth-Session,X-Auth-Plan
+    nginx.ingress.kubernetes.io/auth-always-set-cookie: "true"
+    nginx.ingress.kubernetes.io/custom-headers: shop/no-store
+    nginx.ingress.kubernetes.io/proxy-buffer-size: 32k
+    nginx.ingress.kubernetes.io/proxy-body-size: "0"
+    # An Ingress cannot route by method, so the controller handles CORS itself.
+    nginx.ingress.kubernetes.io/enable-cors: "true"
+    nginx.ingress.kubernetes.io/cors-allow-origin: https://app.shop.example
+    nginx.ingress.kubernetes.io/cors-allow-credentials: "true"
+    nginx.ingress.kubernetes.io/cors-allow-methods: GET,POST,PUT,PATCH,DELETE
+    nginx.ingress.kubernetes.io/cors-allow-headers: Authorization,Content-Type
+spec:
+  ingressClassName: nginx
+  rules:
+    - host: shop.example
+      http:
+        paths:
+          - {path: /, pathType: Prefix, backend: {service: {name: shop, port: {number: 3000}}}}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: no-store, namespace: shop}
+data: {Cache-Control: no-store}

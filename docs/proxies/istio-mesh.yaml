@@ -1,0 +1,13 @@
+# Add this to Istio's meshConfig before you apply istio.yaml.
+extensionProviders:
+  - name: keyquorum
+    envoyExtAuthzHttp:
+      service: shop/keyquorum.local # the ServiceEntry's namespace and host
+      port: 7480
+      timeout: 5s
+      pathPrefix: /auth
+      statusOnError: "503"
+      # With x*, the gateway sees forged identity headers in any spelling, and refuses them.
+      includeRequestHeadersInCheck: [authorization, cookie, origin, access-control-request-method, x*]
+      headersToUpstreamOnAllow: [x-auth-*]
+      headersToDownstreamOnAllow: [cache-control]

@@ -1,0 +1,51 @@
+# Needs istio-mesh.yaml. In a second container of the application's pod, run:
+# keyquorum gateway --rules rules.yaml --url-from path --method-from request
+
+apiVersion: v1
+kind: Service
+metadata: {name: shop, namespace: shop}
+spec:
+  selector: {app: shop}
+  ports: [{name: web, port: 3000, appProtocol: http}] # Istio ignores the policy on a TCP port
+---
+apiVersion: networking.istio.io/v1
+kind: ServiceEntry
+metadata: {name: keyquorum, namespace: shop}
+spec:
+  hosts: [keyquorum.local]
+  endpoints: [{address: 127.0.0.1}]
+  ports: [{name: http, number: 7480, protocol: HTTP}]
+  resolution: STATIC
+---
+apiVersion: security.istio.io/v1
+kind: AuthorizationPolicy
+metadata: {name: keyquorum, namespace: shop}
+spec:
+  selector: {matchLabels: {app: shop}}
+  action: CUSTOM
+  provider: {name: keyquorum}
+  rules: [{}]
+---
+# Only HTTP requests have a method, so this closes the pod's TCP ports.
+apiVersion: security.istio.io/v1
+kind: AuthorizationPolicy
+metadata: {name: only-http, namespace: shop}
+spec:
+  selector: {matchLabels: {app: shop}}
+  action: ALLOW
+  rules: [{to: [{operation: {methods: ["*"]}}]}]
+---
+# A sidecar cannot route preflights elsewhere, so Istio's ingress gateway handles CORS.
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: shop, namespace: shop}
+spec:
+  hosts: [shop.example]
+  gateways: [istio-system/ingress] # your Gateway resource
+  http:
+    - route: [{destination: {host: shop}}]
+      corsPolicy:
+        allowOrigins: [{exact: "https://app.shop.example"}]
+        allowCredentials: true
+        allowMethods: [GET, POST, PUT, PATCH, DELETE]
+        allowHeaders: [Authorization, Content-Type]

@@ -1,0 +1,46 @@
+# Declarative configuration for Kong. It needs settings in kong.conf: see ../GATEWAYS.md. Run:
+# keyquorum gateway --rules rules.yaml --url-from x-forwarded-uri --method-from x-forwarded-method
+
+_format_version: "3.0"
+services:
+  - name: shop
+    url: http://127.0.0.1:3000
+    routes: [{name: shop, paths: [/], strip_path: false, preserve_host: true}]
+    plugins:
+      - name: pre-function
+        config:
+          access:
+            - |
+              local method = kong.request.get_method()
+              local headers, truncated = kong.request.get_headers(1000)
+              if truncated then return kong.response.exit(431) end
+              local preflight = method == "OPTIONS" and headers["origin"] and headers["access-control-request-method"]
+              for _, name in ipairs { "content-length", "transfer-encoding", "expect", "connection", "upgrade" } do
+                headers[name] = nil
+              end
+              headers["x-forwarded-method"] = method
+              headers["x-forwarded-host"] = kong.request.get_host()
+              headers["x-forwarded-uri"] = kong.request.get_raw_path()
+
+              local client = require("resty.http").new()
+              client:set_timeout(5000)
+              local response = client:request_uri("http://127.0.0.1:7480" .. (preflight and "/cors" or "/auth"),
+                { method = preflight and "OPTIONS" or "GET", headers = headers })
+              if not response then return kong.response.exit(503) end
+
+              local extra = {} -- headers for the client
+              kong.ctx.shared.keyquorum = extra
+              for name, value in pairs(response.headers) do
+                if name:lower():find("^x%-auth%-") then kong.service.request.set_header(name, value) end
+                if name:lower():find("^access%-control%-") then extra[name] = value end
+              end
+              if response.headers["X-Auth-User"] ~= "" then extra["Cache-Control"] = "no-store" end
+              if preflight or response.status ~= 200 then
+                extra["Set-Cookie"] = response.headers["Set-Cookie"]
+                extra["WWW-Authenticate"] = response.headers["Www-Authenticate"]
+                return kong.response.exit(response.status)
+              end
+          header_filter:
+            - |
+              for name, value in pairs(kong.ctx.shared.keyquorum or {}) do kong.response.set_header(name, value) end
+              kong.response.add_header("Vary", "Origin")

@@ -1,0 +1,87 @@
+//go:build linux
+
+package gateways_test
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/keyquorum/keyquorum/test/e2e"
+)
+
+type kongService struct {
+	URL     string
+	Routes  []struct{ Paths []string }
+	Plugins []struct {
+		Name   string
+		Config map[string][]string
+	}
+}
+
+// kong runs the configuration's Lua code for each request, through testdata/kong.lua.
+func kong(r *rig) http.Handler {
+	lua := e2e.Program(r, "lua5.3")
+	services := documents[struct{ Services []kongService }](r, "kong.yaml")[0].Services
+	routes, plugin := services[0].Routes, services[0].Plugins[0]
+	r.modelled(len(services) == 1 && slices.Equal(routes[0].Paths, []string{"/"}), "one service for all paths")
+	r.modelled(plugin.Name == "pre-function", "the plugin pre-function")
+	args := []string{"testdata/kong.lua"}
+	for _, phase := range []string{"access", "header_filter"} {
+		r.write(phase, strings.Join(plugin.Config[phase], "\n"))
+		args = append(args, r.dir+"/"+phase)
+	}
+	return likeNginx(true, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		cmd := exec.CommandContext(r.Context(), lua, args...)
+		cmd.Stderr = r.Output()
+		results, _ := cmd.StdinPipe()
+		calls, _ := cmd.StdoutPipe()
+		if err := cmd.Start(); err != nil {
+			r.Error(err)
+			return
+		}
+		exit := serveKongCalls(calls, results, req, w.Header())
+		if err := cmd.Wait(); err != nil {
+			r.Errorf("the plugin: %v", err)
+		} else if exit != 0 {
+			w.WriteHeader(exit)
+		} else {
+			upstream(services[0].URL).ServeHTTP(w, req)
+		}
+	}))
+}
+
+// serveKongCalls returns the status with which the plugin ends the request, or 0.
+func serveKongCalls(calls io.Reader, results io.Writer, req *http.Request, response http.Header) (exit int) {
+	send := func(h http.Header, lines ...string) {
+		fmt.Fprintln(results, strings.Join(lines, "\n"))
+		_ = h.Write(results)
+		fmt.Fprintln(results)
+	}
+	send(req.Header, req.Method, req.Host, req.URL.EscapedPath())
+	header, lines := make(http.Header), bufio.NewScanner(calls)
+	lines.Buffer(nil, 2*http.DefaultMaxHeaderBytes)
+	for lines.Scan() {
+		switch call := strings.SplitN(lines.Text(), "\t", 3); call[0] {
+		case "header":
+			header.Set(call[1], call[2])
+		case "ask":
+			sub, _ := http.NewRequestWithContext(req.Context(), call[1], call[2], nil)
+			sub.Header = header
+			status, got := ask(sub)
+			send(got, strconv.Itoa(status))
+		case "upstream":
+			req.Header.Set(call[1], call[2])
+		case "response":
+			response.Add(call[1], call[2])
+		case "exit":
+			exit, _ = strconv.Atoi(call[1])
+		}
+	}
+	return exit
+}

@@ -1,0 +1,4 @@
+rules:
+  - path: /admin
+    claims: {role: admin}
+    headers: {X-Auth-Plan: plan}
