@@ -157,11 +157,20 @@ func Read(path string, limit int, check func(path string, info fs.FileInfo) erro
 // ErrOpen means that others than a file's owner can read or change it.
 var ErrOpen = errors.New("open to others")
 
+// permissions returns the permission bits that have a meaning. On Windows, access control lists decide, and Go reports
+// no owner and a mode of 0666 or 0444 for every file. So nothing is known about others there.
+func permissions(info fs.FileInfo) fs.FileMode {
+	if _, ok := Owner(info); !ok {
+		return info.Mode().Perm() & 0o700
+	}
+	return info.Mode().Perm()
+}
+
 // Others returns what users other than the owner can do with a file, as the three bits of a mode: 4 to read, 2 to write, 1 to
 // execute or enter. Members of this process's groups and of root's group do not count: Kubernetes (fsGroup), systemd and docker use the
 // group to give files to a process that is not root. So a process needs a group of its own.
 func Others(info fs.FileInfo) fs.FileMode {
-	perm := info.Mode().Perm()
+	perm := permissions(info)
 	if ownGroup(info) {
 		return perm & 7
 	}
@@ -171,7 +180,7 @@ func Others(info fs.FileInfo) fs.FileMode {
 // Private returns an error if anyone but the owner can read or change a file, or if it belongs neither to this process's user
 // nor to root, as any other owner can change it. The error says what to do, and wraps ErrOpen.
 func Private(path string, info fs.FileInfo) error {
-	return private(path, info, info.Mode().Perm()&0o077 == 0)
+	return private(path, info, permissions(info)&0o077 == 0)
 }
 
 // PrivateToGroup is Private for files that a service reads. The group of a file that belongs to root may also read it, as far as Others

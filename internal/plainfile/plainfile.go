@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"runtime"
 )
 
 // ErrInUse means that another open file has the lock, of this process or of another.
@@ -35,7 +36,7 @@ func OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
 
 // explain returns a better error if opening failed because the path is not a regular file.
 func explain(path string, stat func(string) (fs.FileInfo, error), err error) error {
-	if info, statErr := stat(path); statErr == nil && !info.Mode().IsRegular() {
+	if info, statErr := stat(path); statErr == nil && !isRegular(info) {
 		return Check(path, info)
 	}
 	return err
@@ -54,11 +55,14 @@ func regular(f *os.File) (*os.File, error) {
 
 // Check returns an error unless path, of which info is, is a regular file.
 func Check(path string, info fs.FileInfo) error {
-	if info.Mode().IsRegular() {
+	if isRegular(info) {
 		return nil
 	}
 	return fmt.Errorf("%s is %w but %s", path, ErrNotRegular, kind(info.Mode()))
 }
+
+// isRegular includes the files that Go calls irregular on Windows: those with a reparse point, as in cloud storage.
+func isRegular(info fs.FileInfo) bool { return (info.Mode() &^ fs.ModeIrregular).IsRegular() }
 
 func kind(mode fs.FileMode) string {
 	switch {
@@ -74,9 +78,16 @@ func kind(mode fs.FileMode) string {
 	return "a device"
 }
 
-// Sync writes a file to the disk, or the names in a directory.
+// Sync writes a file to the disk, or the names in a directory. On Windows it does nothing for a directory.
 func Sync(path string) error {
-	f, err := os.Open(path)
+	flag := os.O_RDONLY
+	if runtime.GOOS == "windows" { // FlushFileBuffers needs write access, which os.OpenFile refuses for a directory
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			return nil
+		}
+		flag = os.O_WRONLY
+	}
+	f, err := os.OpenFile(path, flag, 0)
 	if err == nil {
 		err = errors.Join(f.Sync(), f.Close())
 	}

@@ -52,7 +52,10 @@ type sum struct {
 }
 
 // hungUp are the ends of errors about connections that were closed or timed out.
-var hungUp = []string{"EOF", "connection reset by peer", "broken pipe", "i/o timeout", "closed network connection", "closed pipe"}
+var hungUp = []string{
+	"EOF", "connection reset by peer", "broken pipe", "i/o timeout", "closed network connection", "closed pipe",
+	"forcibly closed by the remote host.", "aborted by the software in your host machine.", // Windows
+}
 
 // New returns a Log that writes to log, if that is not nil, and registers keyquorum_refused_total in reg.
 func New(log *slog.Logger, reg prometheus.Registerer) *Log {
