@@ -47,8 +47,26 @@ func ParseCertificates(text []byte) ([]*x509.Certificate, error) {
 	return certs, nil
 }
 
+// readPEM reads a file, without what hides a block from the PEM decoder: the indentation of pasted text, and the byte
+// order marks of files that were joined. As with plainfile.Read, it leaves no other copy in memory.
+func readPEM(path string, check func(string, fs.FileInfo) error) ([]byte, error) {
+	saved, err := plainfile.Read(path, maxFile, check)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(saved)
+	if bytes.Contains(saved, []byte("-\x00B\x00E\x00G\x00I\x00N")) {
+		return nil, fmt.Errorf(`%s mixes UTF-8 and UTF-16, as after ">>" in PowerShell: save all of it as UTF-8`, path)
+	}
+	text := make([]byte, 0, len(saved))
+	for line := range bytes.Lines(saved) {
+		text = append(text, bytes.TrimLeft(line, " \t\ufeff")...)
+	}
+	return text, nil
+}
+
 func readCertificates(path string) (text []byte, certs []*x509.Certificate, err error) {
-	text, err = plainfile.Read(path, maxFile, nil)
+	text, err = readPEM(path, nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -65,7 +83,7 @@ func readPair(certPath, keyPath string, private func(string, fs.FileInfo) error)
 	if err != nil {
 		return tls.Certificate{}, nil, err
 	}
-	key, err := plainfile.Read(keyPath, maxFile, private)
+	key, err := readPEM(keyPath, private)
 	if err != nil {
 		return tls.Certificate{}, nil, err
 	}

@@ -201,6 +201,8 @@ func TestEnv(t *testing.T) {
 	assertRefused(t, seal.Env(name), "", name, "not set")
 	t.Setenv(name, string(content))
 	load(t, seal.Env(name))
+	t.Setenv(name, "\ufeff"+string(content))
+	load(t, seal.Env(name))
 	t.Setenv(name, string(content[:len(content)/2]))
 	assertRefused(t, seal.Env(name), string(content), name, "damaged")
 }

@@ -90,7 +90,7 @@ func Open(spec string) (*Store, error) {
 	switch {
 	case kind == "env" && rest != "":
 		return Env(rest), nil
-	case kind == "command" && strings.ContainsAny(rest, `"'\`):
+	case kind == "command" && strings.ContainsAny(filepath.ToSlash(rest), `"'\`): // paths on Windows have backslashes
 		return nil, errors.New("must have no quotes and no backslashes after command:, as no shell reads them; name a script that has them")
 	case kind == "command" && strings.TrimSpace(rest) != "":
 		words := strings.Fields(rest)
@@ -118,7 +118,12 @@ func (s *Store) Load(ctx context.Context) (*Keyring, error) {
 		return nil, err
 	}
 	defer clear(b)
-	k, err := decode(b)
+	text, err := plainfile.Text(b) // a variable or a command can pass on a file as it was saved
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", s.name, err)
+	}
+	defer clear(text)
+	k, err := decode(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s %w", s.name, err)
 	}
