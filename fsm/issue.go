@@ -103,10 +103,19 @@ func (d *draft) begin(user, id string, c Candidate, r *Result) Session {
 
 // lifetime refuses a ttl that the settings do not allow.
 func (s *Settings) lifetime(ttl time.Duration) (time.Duration, *Refusal) {
-	if ttl < s.MinTTL || ttl > s.MaxTTL {
-		return 0, invalid("ttl", "must be from %s to %s", inSeconds(s.MinTTL), inSeconds(s.MaxTTL))
+	if s.MinTTL <= ttl && ttl <= s.MaxTTL {
+		return ttl, nil
 	}
-	return ttl, nil
+	setting := "max-ttl"
+	if ttl < s.MinTTL {
+		setting = "min-ttl"
+	}
+	next := "ask for a lifetime in that range"
+	if MinLifetime <= ttl && ttl <= MaxLifetime {
+		next += fmt.Sprintf(`, or have an operator run "keyquorum settings %s=%s"`, setting, inSeconds(ttl))
+	}
+	return 0, invalid("ttl", "must be from %s to %s, the cluster's min-ttl and max-ttl: %s",
+		inSeconds(s.MinTTL), inSeconds(s.MaxTTL), next)
 }
 
 // inSeconds writes a duration as in JSON requests.

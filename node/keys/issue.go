@@ -56,6 +56,7 @@ func (s *Service) issue(ctx context.Context, req *v1.IssueRequest) (*v1.IssueRes
 		KeyId:     spec.KeyID,
 		IssuedAt:  timestamppb.New(res.IssuedAt),
 		ExpiresAt: timestamppb.New(res.ExpiresAt),
+		Warnings:  warnings(signed),
 	}, nil
 }
 

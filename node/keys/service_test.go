@@ -362,6 +362,61 @@ func TestRevokeByToken(t *testing.T) {
 	})
 }
 
+func TestARevocationThatEndsNothingSaysWhy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		live := r.issue(t, &v1.IssueRequest{User: "ada", Session: "phone"}).GetToken()
+		ended := r.issue(t, &v1.IssueRequest{User: "ada", Session: "desk"}).GetToken()
+		if res := must(r.Revoke(t.Context(), &v1.RevokeRequest{Token: &ended})); res.Note != nil {
+			t.Errorf("a session ended, and there is a note: %v", res)
+		}
+		for want, req := range map[string]*v1.RevokeRequest{
+			"malformed":           {Token: new(live[:len(live)-1])},
+			"signature is wrong":  {Token: new(live[:len(live)-43] + strings.Repeat("A", 43))},
+			"api-token revoke":    {Token: new("kq_abcdefghijklmnop_" + strings.Repeat("A", 43))},
+			"the token's key":     {Token: &ended},
+			"has no sessions":     {User: "Ada"},
+			"the name is spelled": {User: "ada ", Session: new("phone")},
+			"only other sessions": {User: "ada", Session: new(`"phone"`)},
+			"only named sessions": {User: "ada", Unnamed: true},
+		} {
+			if res := must(r.Revoke(t.Context(), req)); res.GetSessions() != 0 || !strings.Contains(res.GetNote(), want) {
+				t.Errorf("got %v, want a note with %q", res, want)
+			}
+		}
+	})
+}
+
+func TestATokenThatFitsNoCookieHasAWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		for size, want := range map[int]bool{0: false, 2700: false, 3000: true} {
+			claims := must(structpb.NewStruct(map[string]any{"groups": strings.Repeat("x", size)}))
+			res := r.issue(t, &v1.IssueRequest{User: "ada", Claims: claims})
+			if strings.Contains(strings.Join(res.GetWarnings(), ""), "cookie") != want {
+				t.Errorf("a token of %d bytes has the warnings %q", len(res.GetToken()), res.GetWarnings())
+			}
+		}
+	})
+}
+
+func TestARefusedLifetimeNamesTheSettingAndTheNextStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		must(r.propose(t.Context(), fsm.Command{Op: fsm.UpdateSettings{MinTTL: new(time.Minute)}}))
+		for ttl, want := range map[time.Duration]string{
+			720 * time.Hour:             `"keyquorum settings max-ttl=2592000s"`,
+			30 * time.Second:            `"keyquorum settings min-ttl=30s"`,
+			fsm.MaxLifetime + time.Hour: "max-ttl: ask for a lifetime in that range", // no setting allows it
+		} {
+			_, err := r.Issue(t.Context(), &v1.IssueRequest{User: "ada", Ttl: durationpb.New(ttl)})
+			if err == nil || !strings.HasSuffix(err.Error(), want) {
+				t.Errorf("%v: got %v, want %s", ttl, err, want)
+			}
+		}
+	})
+}
+
 func TestARenewalAfterTheLogoutFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

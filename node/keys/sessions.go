@@ -49,14 +49,20 @@ func (s *Service) revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.Revoke
 			return nil, err
 		}
 		if op == nil {
-			return &v1.RevokeResponse{Revision: s.view().Revision(), Finality: &v1.Finality{}}, nil // clients refuse an empty answer
+			return &v1.RevokeResponse{
+				Revision: s.view().Revision(), Finality: &v1.Finality{}, Note: new(whyNotAToken(req.GetToken())),
+			}, nil
 		}
 	}
 	res, finality, err := s.end(ctx, op)
 	if err != nil {
 		return nil, err
 	}
-	return &v1.RevokeResponse{Sessions: uint32(res.Ended), Revision: res.Revision, Finality: finality}, nil
+	response := &v1.RevokeResponse{Sessions: uint32(res.Ended), Revision: res.Revision, Finality: finality}
+	if res.Ended == 0 {
+		response.Note = new(whyNoneEnded(req, s.view()))
+	}
+	return response, nil
 }
 
 // logout returns the operation that ends the session of a token; nil if the token is forged. The token's dates do not matter: who logs
