@@ -237,6 +237,8 @@ func TestAnAPITokenHasLimits(t *testing.T) {
 		{users, revoke, `{"user":"bob"}`, "user: "},
 		{users, revoke, `{"token":"` + tokenOf("ada") + `"}`, ""},
 		{users, revoke, `{"token":"` + tokenOf("bob") + `"}`, "user: "},
+		{users, revoke, `{"token":"Bearer ` + tokenOf("ada") + `\n"}`, ""},
+		{users, revoke, `{"token":"Bearer ` + tokenOf("bob") + `\n"}`, "user: "},
 		{users, revoke, `{"token":"malformed"}`, ""},
 		{users, rotate, `{"user":"ada"}`, ""},
 		{users, rotate, `{"user":"bob"}`, "user: "},
@@ -251,7 +253,7 @@ func TestAnAPITokenHasLimits(t *testing.T) {
 		{shop, revoke, `{"user":"ada"}`, ""},
 		{short, issue, `{"user":"ada"}`, ""},
 		{short, issue, `{"user":"ada","ttl":"900s"}`, ""},
-		{short, issue, `{"user":"ada","ttl":"900.001s"}`, "ttl: "},
+		{short, issue, `{"user":"ada","ttl":"900.001s"}`, "ttl: must not be longer than 15m0s, the max-ttl"},
 	} {
 		s.node.bearers["token-limited"] = rpc.Bearer{
 			ID: "limited", Limits: c.limits, Roles: []identity.Role{identity.Verifier, identity.Issuer, identity.Revoker, identity.Viewer},

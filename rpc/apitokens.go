@@ -73,7 +73,7 @@ func checkLimits(l *fsm.Limits, msg any) error {
 		}
 	}
 	if l.MaxTTL != 0 && req.GetTtl().AsDuration() > l.MaxTTL {
-		return beyond("ttl", fmt.Sprintf("must not be longer than %v, the limit of the API token", l.MaxTTL))
+		return beyond("ttl", fmt.Sprintf("must not be longer than %v, the max-ttl of the API token", l.MaxTTL))
 	}
 	return nil
 }

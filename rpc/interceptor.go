@@ -101,10 +101,15 @@ func (g *guard) recovered(serve func() (string, error)) (invalid string, err err
 
 // prepare validates a request, and notes who asks for a write.
 func (g *guard) prepare(ctx context.Context, req connect.AnyRequest) (err error) {
+	c := callOf(ctx)
+	// Only the node that checks the API token's limits may unwrap. An older node finds no user in a wrapped token, and
+	// forwards it unchecked.
+	if !c.forwarded {
+		unwrap(req.Any())
+	}
 	if err := g.check(ctx, req.Spec().Procedure, req.Any()); err != nil {
 		return err
 	}
-	c := callOf(ctx)
 	if err := checkLimits(&c.who.limits, req.Any()); err != nil {
 		return err
 	}

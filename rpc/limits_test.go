@@ -215,6 +215,7 @@ func TestErrorsOfTheProtocolHaveTheRequestID(t *testing.T) {
 		"connect, negative time-out": {"application/json", "Connect-Timeout-Ms: -1", "{}"},
 		"connect, version":           {"application/proto", "Connect-Protocol-Version: 2", ""},
 		"connect, charset":           {"application/json; charset=latin1", "", "{}"},
+		"connect, plain text":        {"text/plain; charset=utf8", "", "{}"},
 		"grpc, time-out":             {"application/grpc", "Grpc-Timeout: 5", message(0, 0, "")},
 		"grpc, encoding":             {"application/grpc", "Grpc-Encoding: gzip", message(1, 0, "")},
 		"grpc, codec":                {"application/grpc+xml", "", message(0, 0, "")},
@@ -270,11 +271,12 @@ func requestInfo(t *testing.T, res *http.Response, body []byte) string {
 	return info.GetRequestId()
 }
 
-// Every spelling of a content type that connect accepts is still accepted.
 func TestContentTypesInOtherSpellings(t *testing.T) {
 	s := serve(t, nil)
 	for _, contentType := range []string{
 		"application/json; charset=utf-8", "application/json;charset=UTF-8", `application/json; charset="utf-8"`, "Application/JSON",
+		"application/json; charset=utf8", "application/json;Charset=UTF8;", "application/json;",
+		"application/json; charset='utf-8'", "application/json; charset=us-ascii", "application/json; v=1; charset=utf-8",
 	} {
 		if got := s.post(t, verify, `{"token":"x"}`, "Content-Type: "+contentType); got.status != http.StatusOK {
 			t.Errorf("%s: got %d %s", contentType, got.status, got.body)

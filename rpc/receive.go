@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"mime"
 	"net/http"
 	"os"
 	"regexp"
@@ -17,6 +18,7 @@ import (
 var (
 	errContentType = errors.New(
 		"Content-Type: send application/json, application/proto or application/grpc (curl: -H 'Content-Type: application/json')")
+	errCharset  = errors.New(`Content-Type: unsupported charset: send UTF-8, as "application/json; charset=utf-8"`)
 	errVersion  = errors.New(`Connect-Protocol-Version: must be "1", or left out`)
 	errEnvelope = errors.New("the body is not one uncompressed message with its length before it")
 	errLate     = errors.New("the body did not arrive in time")
@@ -63,8 +65,8 @@ func checkHeaders(r *http.Request) *connect.Error {
 			return connect.NewError(connect.CodeUnimplemented, fmt.Errorf("%s: send the request uncompressed", header))
 		}
 	}
-	if !unaryType.MatchString(r.Header.Get("Content-Type")) {
-		return connect.NewError(connect.CodeInvalidArgument, errContentType)
+	if err := normalizeContentType(r.Header); err != nil {
+		return connect.NewError(connect.CodeInvalidArgument, err)
 	}
 	header, form := "Connect-Timeout-Ms", connectTimeout
 	if isGRPC(r) {
@@ -78,9 +80,27 @@ func checkHeaders(r *http.Request) *connect.Error {
 	return nil
 }
 
+// normalizeContentType rewrites the spellings of JSON's media type that connect does not know. It refuses other types,
+// such as those of forms and plain text, which any web page can make a browser send.
+func normalizeContentType(h http.Header) error {
+	if unaryType.MatchString(h.Get("Content-Type")) {
+		return nil
+	}
+	mediaType, params, err := mime.ParseMediaType(h.Get("Content-Type"))
+	if err != nil || mediaType != "application/json" {
+		return errContentType
+	}
+	if !jsonCharset.MatchString(params["charset"]) {
+		return errCharset
+	}
+	h.Set("Content-Type", mediaType)
+	return nil
+}
+
 // The forms of headers.
 var (
-	unaryType = regexp.MustCompile(`(?i)^ *application/(json( *; *charset="?utf-8"?)?|proto|grpc(-web)?(\+proto|\+json)?) *$`)
+	unaryType   = regexp.MustCompile(`(?i)^ *application/(json( *; *charset="?utf-8"?)?|proto|grpc(-web)?(\+proto|\+json)?) *$`)
+	jsonCharset = regexp.MustCompile(`(?i)^'?(utf[-_]?(8(-sig|mb4)?|16(le|be)?)|(us-)?ascii)?'?$`)
 
 	connectTimeout = regexp.MustCompile(`^[0-9]{1,10}$`)
 	grpcTimeout    = regexp.MustCompile(`^[0-9]{1,8}[HMSmun]$`)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/plainfile"
 	"github.com/keyquorum/keyquorum/internal/strictjson"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -125,7 +126,7 @@ func TestFormsOfADuration(t *testing.T) {
 	}
 }
 
-const durations = `must be seconds as a number, or a duration such as "900s", "15m" or "1h30m"`
+const durations = `must be seconds as a number, or a duration such as "900s", "1h30m" or "30d"`
 
 func TestRefusals(t *testing.T) {
 	deep := strings.Repeat("[", jsoncodec.MaxDepth) + strings.Repeat("]", jsoncodec.MaxDepth)
@@ -159,7 +160,7 @@ func TestRefusals(t *testing.T) {
 		{"number beyond a double, and then a mistake", `{"claims":{"n":1e400,}}`, &v1.IssueRequest{}, `claims.n: is a number out of range: send it as a string (line 1, column 16)`},
 		{"lone surrogate in claims", `{"claims":{"a":["\ud800"]}}`, &v1.IssueRequest{}, `claims.a[0]: has an escape that stands for no character (line 1, column 18)`},
 		{"duration without a unit", `{"ttl":"900"}`, &v1.IssueRequest{}, "ttl: " + durations + " (line 1, column 8)"},
-		{"duration in days", `{"ttl":"1d"}`, &v1.IssueRequest{}, "ttl: " + durations + " (line 1, column 8)"},
+		{"duration in months", `{"ttl":"1M"}`, &v1.IssueRequest{}, "ttl: " + durations + " (line 1, column 8)"},
 		{"duration that is a list", `{"ttl":[900]}`, &v1.IssueRequest{}, "ttl: " + durations + " (line 1, column 8)"},
 		{"duration that is too long", `{"ttl":9007199254740991}`, &v1.IssueRequest{}, "ttl: " + durations + " (line 1, column 8)"},
 		{"boolean", `{"omitClaims":"true"}`, &v1.VerifyRequest{}, `omitClaims: must be true or false (line 1, column 15)`},
@@ -242,6 +243,18 @@ func checkFields(t *testing.T, md protoreflect.MessageDescriptor) {
 	}
 }
 
+func TestABodyIsReadAsPeopleWriteAndSaveIt(t *testing.T) {
+	const body = `{"user":"ada","ttl":"30d"}` + "\r\n"
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(body, ""), "\x00") + "\x00"
+	for _, saved := range []string{body, "\ufeff" + body, utf16} {
+		var got v1.IssueRequest
+		err := jsoncodec.Unmarshal([]byte(saved), &got)
+		if err != nil || got.GetUser() != "ada" || got.GetTtl().GetSeconds() != 30*86400 {
+			t.Errorf("%q: got %v, %v", saved, &got, err)
+		}
+	}
+}
+
 // If the decoder accepts a text, protojson decodes it to the same message, but for forms of durations that it does not know. The message
 // stays the same when it is encoded and decoded again.
 func FuzzUnmarshal(f *testing.F) {
@@ -264,7 +277,8 @@ func FuzzUnmarshal(f *testing.F) {
 				continue
 			}
 			theirs := m.ProtoReflect().New().Interface()
-			if err := protojson.Unmarshal(body, theirs); err != nil && !hasDuration(m) || err == nil && !proto.Equal(m, theirs) {
+			text, _ := plainfile.Text(body) // Unmarshal has accepted it
+			if err := protojson.Unmarshal(text, theirs); err != nil && !hasDuration(m) || err == nil && !proto.Equal(m, theirs) {
 				t.Fatalf("%q: read as %v, protojson: %v, %v", body, m, theirs, err)
 			}
 			again := m.ProtoReflect().New().Interface()

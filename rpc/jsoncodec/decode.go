@@ -3,7 +3,6 @@ package jsoncodec
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -13,7 +12,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/keyquorum/keyquorum/internal/duration"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/plainfile"
 	"github.com/keyquorum/keyquorum/internal/strictjson"
 )
 
@@ -24,6 +25,10 @@ const MaxDepth = 64
 // field and the position and quotes no value: those can be tokens. What m has then is of no use.
 func Unmarshal(data []byte, m proto.Message) error {
 	proto.Reset(m)
+	data, err := plainfile.Text(data)
+	if err != nil {
+		return fault.Invalid("", err.Error())
+	}
 	d := decoder{strictjson.New(string(data), MaxDepth)}
 	if d.Peek() != '{' {
 		return fault.Invalid("", "the body must be a JSON object: send at least {} (line 1, column 1)")
@@ -101,7 +106,7 @@ func (d *decoder) field(m protoreflect.Message, fd protoreflect.FieldDescriptor)
 	return ok
 }
 
-// duration reads seconds as a number, or text as Go writes durations. Protobuf's own text, "900s", is one of these.
+// duration reads seconds as a number, or text for duration.Parse. Protobuf's own text, "900s", is one of these.
 func (d *decoder) duration(m *durationpb.Duration) bool {
 	text, ok := d.Value()
 	if !ok {
@@ -112,9 +117,9 @@ func (d *decoder) duration(m *durationpb.Duration) bool {
 	} else {
 		text += "s"
 	}
-	read, err := time.ParseDuration(text)
+	read, err := duration.Parse(text)
 	if err != nil {
-		return d.Fail(`must be seconds as a number, or a duration such as "900s", "15m" or "1h30m"`)
+		return d.Fail(`must be seconds as a number, or a duration such as "900s", "1h30m" or "30d"`)
 	}
 	proto.Merge(m, durationpb.New(read))
 	return true
