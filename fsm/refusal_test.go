@@ -53,7 +53,8 @@ func TestLifetimeOutOfBoundsIsRefused(t *testing.T) {
 		}
 	}
 	if refusal := r.refused(at(0), Issue{User: "a", TTL: time.Second, Candidate: r.cand()}, CodeInvalid); refusal.Error() !=
-		"ttl: must be from 1.500s to 3600s" {
+		"ttl: must be from 1.500s to 3600s, the cluster's min-ttl and max-ttl: ask for a lifetime in that range, "+
+			`or have an operator run "keyquorum settings min-ttl=1s"` {
 		t.Errorf("%v", refusal)
 	}
 	for _, ttl := range []time.Duration{1500 * time.Millisecond, time.Hour} {

@@ -1,7 +1,7 @@
 package rpc
 
 import (
-	"github.com/keyquorum/keyquorum/internal/token"
+	"github.com/keyquorum/keyquorum/internal/secret"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -24,7 +24,7 @@ func unwrap(msg any) {
 	if field == nil {
 		return
 	}
-	if bare := token.Unwrap(*field); bare != "" { // an empty field has another meaning
+	if bare := secret.Unwrap(*field); bare != "" { // an empty field has another meaning
 		*field = bare
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
-	"github.com/keyquorum/keyquorum/internal/token"
+	"github.com/keyquorum/keyquorum/internal/secret"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -98,7 +98,7 @@ type apiTokenRevokeCommand struct {
 }
 
 func (c *apiTokenRevokeCommand) Run(ctx context.Context, s *cli.Session) error {
-	c.ID = token.Unwrap(c.ID)
+	c.ID = secret.Unwrap(c.ID)
 	if id, _, whole := identity.ParseAPIToken(c.ID); whole {
 		c.ID = id
 	}

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
-	"github.com/keyquorum/keyquorum/internal/token"
+	"github.com/keyquorum/keyquorum/internal/secret"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -38,7 +38,7 @@ func (c *verifyCommand) Run(ctx context.Context, s *cli.Session) error {
 			return cli.Usagef("TOKEN: there is none on stdin")
 		}
 	}
-	c.Token = cmp.Or(token.Unwrap(c.Token), c.Token)
+	c.Token = cmp.Or(secret.Unwrap(c.Token), c.Token)
 	ctx, call := connect.NewClientContext(ctx)
 	res, err := c.Client.Verify(ctx, &v1.VerifyRequest{Token: c.Token, Audience: c.Audience, Consistency: levels[c.Consistency]})
 	claims := ""

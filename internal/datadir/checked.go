@@ -13,7 +13,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/keyquorum/keyquorum/internal/plainfile"
+	"github.com/keyquorum/keyquorum/internal/filelock"
 )
 
 // operation is a kind of write, as named in the metrics.
@@ -242,7 +242,7 @@ func (c *checked) abandon() error {
 		return c.bolt(c.conn.Close)
 	}
 	// bbolt may have closed the file. While memory is still mapped, closing does not release the lock.
-	err := errors.Join(plainfile.Unlock(c.file), c.file.Close())
+	err := errors.Join(filelock.Unlock(c.file), c.file.Close())
 	if errors.Is(err, os.ErrClosed) {
 		return nil
 	}

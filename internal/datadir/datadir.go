@@ -27,6 +27,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/keyquorum/keyquorum/internal/filelock"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
@@ -41,7 +42,7 @@ const (
 
 var (
 	// ErrInUse means that another process uses the directory, or another Store the file.
-	ErrInUse = plainfile.ErrInUse
+	ErrInUse = filelock.ErrInUse
 	// ErrFormat means that a newer version of this program wrote the directory or the store. Nothing was changed in it.
 	ErrFormat = errors.New("of a newer format")
 	// ErrDamaged means that the directory or the store is not as this member left it.

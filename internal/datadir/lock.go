@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keyquorum/keyquorum/internal/plainfile"
+	"github.com/keyquorum/keyquorum/internal/filelock"
 )
 
 // hold locks the directory for this process. The process id in the lock file is used only for the error message.
@@ -20,7 +20,7 @@ func (d *Dir) hold() error {
 	case err != nil:
 		return fmt.Errorf("it cannot be written to: %w: let this process's user write to it, or name another directory", err)
 	}
-	if err := plainfile.Lock(f); err != nil {
+	if err := filelock.Lock(f); err != nil {
 		holder := holderOf(f)
 		_ = f.Close()
 		if errors.Is(err, ErrInUse) {

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/keyquorum/keyquorum/internal/plainfile"
+	"github.com/keyquorum/keyquorum/internal/filelock"
 )
 
 // defaultSyncLimit is much longer than a write takes on a busy disk, and short enough that a hanging disk does not leave the
@@ -112,7 +112,7 @@ func (c *checked) open() error {
 
 // load checks the file, and opens it with bbolt.
 func (c *checked) load() error {
-	if err := plainfile.Lock(c.file); err != nil {
+	if err := filelock.Lock(c.file); err != nil {
 		return fmt.Errorf("%s: %w", c.path, err)
 	}
 	found, err := c.survey()

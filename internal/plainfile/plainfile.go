@@ -10,9 +10,6 @@ import (
 	"runtime"
 )
 
-// ErrInUse means that another open file has the lock, of this process or of another.
-var ErrInUse = errors.New("in use")
-
 // ErrNotRegular means that a path exists, but is not a regular file.
 var ErrNotRegular = errors.New("not a regular file")
 

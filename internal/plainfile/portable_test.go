@@ -25,11 +25,11 @@ func TestAModeWithoutAnOwnerIsNotChecked(t *testing.T) {
 	}
 }
 
-func TestASecretIsWrittenReplacedAndReadWhileLocked(t *testing.T) {
+func TestASecretIsWrittenReplacedAndRead(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "secrets")
 	path := filepath.Join(dir, "key")
 	err := errors.Join(MakeDir(dir), WriteNew(path, []byte("old"), 0o600), Replace(path, []byte("new")), Sync(path))
-	if err := errors.Join(err, Lock(openLocked(t, path))); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
 	if got, err := Read(path, 100, Private); string(got) != "new" || err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tink-crypto/tink-go/v2/keyset"
 
+	"github.com/keyquorum/keyquorum/internal/filelock"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
@@ -198,7 +199,7 @@ func (s *Store) change(ctx context.Context, do func(*keyset.Manager) error) erro
 		return fmt.Errorf("%s: %w", s.name, err)
 	}
 	defer dir.Close()
-	if err := plainfile.Lock(dir); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	if err := filelock.Lock(dir); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return fmt.Errorf("%s: another process changes a keyring in this folder; run the command again: %w", s.name, err)
 	}
 	before, err := s.read(ctx)

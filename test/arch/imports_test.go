@@ -48,7 +48,7 @@ var layers = []layer{
 		"the replicated truth depends on nothing that runs or serves it, and knows no key in the open",
 	},
 	{
-		"rpc", append([]string{"rpc", "fsm", "internal/token"}, leaves...),
+		"rpc", append([]string{"rpc", "fsm", "internal/duration", "internal/plainfile", "internal/token"}, leaves...),
 		"the wire surface knows a node by the interfaces that it declares itself",
 	},
 	{

@@ -10,7 +10,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
-	"github.com/keyquorum/keyquorum/internal/token"
+	"github.com/keyquorum/keyquorum/internal/secret"
 )
 
 // apiTokenEnv is the environment variable for an API token. There is no such flag, because all users of a machine can see the arguments
@@ -65,7 +65,7 @@ func (c *Cluster) APITokenID() string {
 		content, _ := plainfile.Read(c.APITokenFile, MaxInput, nil) // the client has reported any error
 		text = string(content)
 	}
-	id, _, _ := identity.ParseAPIToken(token.Unwrap(text))
+	id, _, _ := identity.ParseAPIToken(secret.Unwrap(text))
 	return id
 }
 
@@ -81,7 +81,7 @@ func (c *Cluster) close() { c.Client.Close() }
 func (c *Cluster) connect(env func(string) (string, bool)) []string {
 	faults := c.MissingCA()
 	text, _ := env(apiTokenEnv)
-	c.apiToken = token.Unwrap(text)
+	c.apiToken = secret.Unwrap(text)
 	isSet := c.apiToken != ""
 	if isSet && c.APITokenFile != "" {
 		faults = append(faults, apiTokenEnv+": cannot be used together with --api-token-file")

@@ -1,6 +1,6 @@
 //go:build darwin || linux
 
-package plainfile
+package filelock
 
 import (
 	"errors"
