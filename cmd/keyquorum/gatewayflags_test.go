@@ -57,7 +57,8 @@ func TestGatewaySettingsAreExplainedOffline(t *testing.T) {
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
 		var out strings.Builder
-		if code := run(ctx, args(c.line), nil, &out, &out, noEnv); code != c.code || !strings.Contains(out.String(), c.want) {
+		code := run(ctx, args(c.line), nil, &out, &out, noEnv)
+		if code != c.code || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%s: exit %d: %s", c.line, code, &out)
 		}
 		cancel()

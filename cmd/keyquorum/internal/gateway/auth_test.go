@@ -192,5 +192,6 @@ func TestNoRequestFailsDuringReloads(t *testing.T) {
 		r.gateway.ReloadFailed(err)
 		r.expect(401, "GET /auth/")
 	}
-	r.contains(r.ask("GET", "/metrics", "").Body.String(), "\nkeyquorum_gateway_rules 1", "\nkeyquorum_gateway_rules_stale 1")
+	r.contains(r.ask("GET", "/metrics", "").Body.String(),
+		"\nkeyquorum_gateway_rules 1", "\nkeyquorum_gateway_rules_stale 1")
 }

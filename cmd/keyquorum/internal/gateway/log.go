@@ -17,5 +17,5 @@ type throttledLog struct {
 // warn logs the first few occurrences of a cause, and then one every 10 seconds. Clients must not control cause.
 func (l *throttledLog) warn(cause, message string, attrs ...any) {
 	limit, _ := l.limits.LoadOrStore(cause, &rate.Sometimes{First: 5, Interval: 10 * time.Second})
-	limit.(*rate.Sometimes).Do(func() { l.log.Warn(message, attrs...) })
+	limit.(*rate.Sometimes).Do(func() { l.log.Warn(message, attrs...) }) //nolint:sloglint // callers pass constants
 }

@@ -45,7 +45,9 @@ func TestErrorsThatLastAreNotRetryable(t *testing.T) {
 		node.Config.Protocols.SetUnencryptedHTTP2(true)
 		node.Start()
 		t.Cleanup(node.Close)
-		r := start(t, "", func(c *gateway.Config) { c.Nodes, c.Client.Addrs = connect(t, node.URL), []string{node.URL} })
+		r := start(t, "", func(c *gateway.Config) {
+			c.Nodes, c.Client.Addrs = connect(t, node.URL), []string{node.URL}
+		})
 		token := r.issue("shop", "ada", nil)
 		r.contains(r.post("/revoke", token), want)
 		r.contains(r.post("/introspect", token), want)

@@ -58,12 +58,23 @@ func document(text []byte) (*yaml.Node, error) {
 	if err := d.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, errors.New("it has no rules: " + beginWithRules)
 	} else if err != nil {
-		return nil, fmt.Errorf("%w (indent with spaces, and put values with {, * or : in quotes)", err)
+		return nil, fmt.Errorf("%w (%s)", err, syntaxHint(text))
 	}
 	if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, errors.New(`it has a second document: remove "---", and write all rules below one "rules:"`)
 	}
 	return doc.Content[0], doc.Decode(new(any)) // finds repeated keys, and aliases that never end
+}
+
+// syntaxHint names a likely cause of a YAML syntax error.
+func syntaxHint(text []byte) string {
+	switch {
+	case bytes.Contains(text, []byte("```")):
+		return "remove the lines with ```"
+	case bytes.ContainsRune(text, '\u00a0'):
+		return "replace the non-breaking spaces with spaces"
+	}
+	return "indent with spaces, not tabs, and put values with {, * or : in quotes"
 }
 
 func resolved(n *yaml.Node) *yaml.Node {
@@ -273,7 +284,7 @@ func (p *parser) claimValue(at string, n *yaml.Node) string {
 		return strings.ToLower(text)
 	case "!!int", "!!float":
 		if !plainNumber.MatchString(text) {
-			p.fault(at, "%s is ambiguous: write %q for the text, or the number in its shortest decimal form", text, text)
+			p.fault(at, "%s is ambiguous: write %q for the text, or the shortest decimal number", text, text)
 		}
 	}
 	return text
@@ -283,7 +294,7 @@ func (p *parser) claimValue(at string, n *yaml.Node) string {
 func (p *parser) literal(at string, n *yaml.Node) string {
 	text := p.text(at, n)
 	if n.Style == 0 && notQuiteText.MatchString(text) {
-		p.warn(at, fmt.Sprintf("%q is one text, not a boolean, list or pattern: put it in quotes to confirm that", text))
+		p.warn(at, fmt.Sprintf("%q is one text, not a boolean, list or pattern: quote it to confirm that", text))
 	}
 	return text
 }

@@ -78,7 +78,8 @@ func (r *Rule) specificity() []int {
 // conflict returns an error if two rules share requests and neither takes precedence where one has to.
 func (r *Rule) conflict(o *Rule) error {
 	sharesMethod := len(r.Methods) == 0 || slices.ContainsFunc(r.Methods, o.hasMethod)
-	if r.Host != o.Host || !sharesMethod || !r.pattern.segments.overlaps(o.pattern.segments) || compareScope(r, o) != 0 {
+	if r.Host != o.Host || !sharesMethod || !r.pattern.segments.overlaps(o.pattern.segments) ||
+		compareScope(r, o) != 0 {
 		return nil
 	}
 	if r.file == o.file && slices.Equal(r.Methods, o.Methods) &&

@@ -64,6 +64,8 @@ func TestPaths(t *testing.T) {
 
 func TestFaultsAreRefusedByName(t *testing.T) {
 	texts := map[string]string{
+		"```yaml\nrules:":                     "remove the lines",
+		"rules:\n- path:\u00a0/a\n  host: a":  "non-breaking",
 		"":                                    "it has no rules",
 		"rules:":                              "it has no rules",
 		"rules:\n- path: /a\n-":               "rules.yaml:3: rule 2",
