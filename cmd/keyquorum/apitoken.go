@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,6 +36,9 @@ type apiTokenCreateCommand struct {
 }
 
 func (c *apiTokenCreateCommand) Run(ctx context.Context, s *cli.Session) error {
+	if !slices.Contains(c.Role, "issuer") && !slices.Contains(c.Role, "operator") {
+		s.Ignored("without the role issuer", "audience", "max-ttl")
+	}
 	req := &v1.CreateAPITokenRequest{Name: c.Name, NeverExpires: c.TTL == 0}
 	if c.TTL != 0 {
 		req.Ttl = durationpb.New(c.TTL)

@@ -82,3 +82,24 @@ func TestATildeIsTheHomeDirectoryUnlessThePathExists(t *testing.T) {
 		}
 	}
 }
+
+func TestListsOfFilesInAVariable(t *testing.T) {
+	layOut(t, "", "cwd/a cwd/b cwd/c,d")
+	for text, want := range map[string]string{"a, b": "a|b", "c,d": "c,d", "a,": "a|"} {
+		var all commands
+		messages := (&shell{env: map[string]string{"KEYQUORUM_RULES": text}}).parse(&all, "gateway")
+		refused := strings.Contains(messages, "KEYQUORUM_RULES: the list has an empty item")
+		if got := strings.Join(all.Gateway.Rules, "|"); got != want || refused != (text == "a,") {
+			t.Errorf("%q is %q, want %q\n%s", text, got, want, messages)
+		}
+	}
+}
+
+func TestAGatewayDoesNotTakeANodesProbeAddress(t *testing.T) {
+	for text, want := range map[string]string{"probe-listen: a:1": "a:1", "probe-listen: a:1\ndata-dir: /d": ""} {
+		var all commands
+		if new(shell).parse(&all, "gateway", "--config", settingsIn(t, text)); all.Gateway.ProbeListen != want {
+			t.Errorf("%q: got %q, want %q", text, all.Gateway.ProbeListen, want)
+		}
+	}
+}

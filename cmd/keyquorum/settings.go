@@ -38,6 +38,9 @@ func (a *settingsArgs) Check() (faults []string) {
 	return faults
 }
 
+// joinedSetting finds the second name in "issuer=shop,mode=strict".
+var joinedSetting = regexp.MustCompile(`[,;\s]([\w-]+)=`)
+
 // set parses NAME=VALUE into given.
 func (a *settingsArgs) set(arg string) error {
 	name, text, hasValue := strings.Cut(arg, "=")
@@ -51,6 +54,9 @@ func (a *settingsArgs) set(arg string) error {
 	}
 	if !hasValue {
 		return errors.New("has no value: write NAME=VALUE, or no name to see all settings")
+	}
+	if next := joinedSetting.FindStringSubmatch(text); len(next) > 1 && cli.ClusterSetting(next[1]) != nil {
+		return fmt.Errorf("its value contains %s=: give each setting as a separate argument", next[1])
 	}
 	value, err := parseSetting(f, text)
 	if err != nil {

@@ -63,7 +63,7 @@ func TestSettingsFilesAsPeopleSaveThem(t *testing.T) {
 		fromPowerShell("addr: [a, b]\naudience: shop\n"),
 		"\ufeffAddr: a, b\r\nAUDIENCE: shop\r\n",
 		"---\naddr: |\n  a\n  b\naudience: >\n  shop\n---\n",
-		"name: &n a\naddr: [*n, b]\naudience: shop",
+		"name: &n a\naddr: [*n, b]\naudience: shop\u00a0",
 		`{"addr": ["a", "b"], "audience": "shop", "logLevel": "info"}`,
 	} {
 		var all commands
@@ -74,6 +74,7 @@ func TestSettingsFilesAsPeopleSaveThem(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"log-level: info\nlog_level: warn": "log_level: is already set in line 1",
+		"name: a\nregion:\u00a0b\n":        "non-breaking spaces",
 		"adress: a":                        "did you mean addr?",
 		"max-ttl: 1h":                      "it belongs to the whole cluster",
 		"region: ${REGION}":                "region: variables in a value are not expanded",
@@ -100,6 +101,7 @@ func TestClusterSettingsAsPeopleTypeThem(t *testing.T) {
 	if again := sh.must(0, strings.Fields("init "+r.out)...); !strings.Contains(again.errors, "has no effect") {
 		t.Errorf("init does not say that it ignores the settings: %q", again.errors)
 	}
+	wants(t, sh.must(2, "settings", "issuer=a,mode=strict").errors, "issuer: its value contains mode=")
 	for _, arg := range []string{"leases=null", "leases=", "mode=unspecified", "wanted-voters=-1"} {
 		wants(t, sh.must(2, "settings", arg).errors, "is not a value for it: write ")
 	}
@@ -144,10 +146,21 @@ func TestFlagsWithoutAnEffectGetAWarning(t *testing.T) {
 		"health --api-token-file token":      "--api-token-file: has no effect",
 		"audit --from 0":                     "--from: has no effect with 0",
 		"sessions --json false":              "write --json=false",
+
+		"api-token create --role verifier --ttl 1d --audience shop": "--audience: has no effect",
 	} {
 		r := sh.run(strings.Fields(line)...)
 		if wants(t, r.errors, want); strings.Contains(r.errors, "--addr: has no effect") {
 			t.Errorf("%s warns of a shared variable: %s", line, r.errors)
 		}
 	}
+}
+
+func TestTheNodesNotesAreShownBesideTheResult(t *testing.T) {
+	sh := atDev(t)
+	r := sh.must(0, "issue", "ada", "--claims", `{"a":"`+strings.Repeat("x", 3000)+`"}`)
+	wants(t, r.errors, "warning: ", "cookie")
+	sh.must(0, "verify", r.out)
+	wants(t, sh.must(0, "revoke", "bob").errors, "warning: ", "session")
+	wants(t, sh.must(0, "revoke", "ada", "--session=a", "--session=b").errors, "session a: ", "; session b: ")
 }

@@ -31,6 +31,8 @@ func readMapping(path string) (pairs []*yaml.Node, err error) {
 		switch err := d.Decode(&doc); {
 		case errors.Is(err, io.EOF):
 			return pairs, nil
+		case err != nil && bytes.ContainsRune(data, '\u00a0'):
+			return nil, fmt.Errorf("%s: %w; replace its non-breaking spaces with ordinary ones", path, err)
 		case err != nil:
 			return nil, fmt.Errorf("%s is not YAML: %s", path, strings.TrimPrefix(err.Error(), "yaml: "))
 		case doc.Content[0].Tag == "!!null":
@@ -89,6 +91,9 @@ func scalars(n *yaml.Node) (list []string) {
 		}
 		if n.Kind == yaml.MappingNode || item.Kind != yaml.ScalarNode || item.Tag == "!!null" {
 			return nil
+		}
+		if item.Style == 0 { // YAML keeps non-breaking spaces around an unquoted value
+			item.Value = strings.TrimSpace(item.Value)
 		}
 		list = append(list, item.Value)
 	}

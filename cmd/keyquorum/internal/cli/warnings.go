@@ -9,7 +9,7 @@ import (
 func (s *Session) Warnf(format string, args ...any) {
 	text := Clean(fmt.Sprintf(format, args...))
 	if s.JSON {
-		slog.New(slog.NewJSONHandler(s.Err, nil)).Warn(text)
+		slog.New(slog.NewJSONHandler(s.Err, nil)).Warn("check the input", "warning", text)
 	} else {
 		s.Err.Printf("%s: warning: %s\n", Program, text)
 	}
