@@ -1,0 +1,116 @@
+//go:build unix
+
+package browser
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"html"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/test/e2e"
+)
+
+// serveGo serves the pages of testdata/site.py with the Go middleware.
+func (s site) serveGo(t *testing.T) {
+	page, err := os.ReadFile("testdata/page.html")
+	must(t, err)
+	kq, err := client.New(client.Config{
+		Addrs: []string{s.node}, CookieDomain: domain,
+		Preflight: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Access-Control-Allow-Headers", "Authorization, Content-Type")
+		}),
+	})
+	must(t, err)
+	t.Cleanup(kq.Close)
+
+	mux, guarded := http.NewServeMux(), http.NewServeMux()
+	mux.Handle("/", kq.Require(guarded))
+	mux.HandleFunc("/login", func(w http.ResponseWriter, r *http.Request) {
+		token, err := kq.Issue(r.Context(), r.PostFormValue("user"), nil, client.InSession(rand.Text()))
+		if err != nil {
+			t.Error(err)
+		}
+		http.SetCookie(w, kq.Cookie(token))
+		http.Redirect(w, r, "/news", http.StatusSeeOther)
+	})
+	mux.Handle("/news", kq.Optional(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, strings.Replace(string(page), "VISITOR", html.EscapeString(visitor(r)), 1))
+	})))
+	var orders atomic.Int32
+	guarded.HandleFunc("/order", func(w http.ResponseWriter, r *http.Request) {
+		var order struct{ Item string }
+		json.NewDecoder(r.Body).Decode(&order)
+		json.NewEncoder(w).Encode(fmt.Sprintf("number %d, %s for %s", orders.Add(1), order.Item, visitor(r)))
+	})
+	guarded.HandleFunc("/logout", func(w http.ResponseWriter, r *http.Request) {
+		if err := kq.RevokeUser(r.Context(), visitor(r)); err != nil {
+			t.Error(err)
+		}
+		json.NewEncoder(w).Encode("done")
+	})
+	guarded.HandleFunc("/invoice", func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, "Invoice for ", visitor(r))
+	})
+
+	listener, err := net.Listen("tcp", s.address)
+	must(t, err)
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Access-Control-Allow-Origin", s.origin("app"))
+		w.Header().Set("Access-Control-Allow-Credentials", "true")
+		mux.ServeHTTP(w, r)
+	})}
+	go server.Serve(listener)
+	t.Cleanup(func() { server.Close() })
+}
+
+func visitor(r *http.Request) string {
+	if v := client.FromContext(r.Context()); v != nil {
+		return v.User
+	}
+	return "guest"
+}
+
+// servePython serves testdata/site.py behind the documented nginx configuration and rules. Only addresses differ.
+func (s site) servePython(t *testing.T) {
+	python, gateway := e2e.FreeAddress("127.0.0.1"), e2e.FreeAddress("127.0.0.1")
+	listen(t, python, "python3", "testdata/site.py", s.node, strings.TrimPrefix(python, "127.0.0.1:"))
+	listen(t, gateway, s.keyquorum, "gateway", "--listen", gateway, "--addr", s.node,
+		"--rules", "../../docs/proxies/rules.yaml", "--url-from", "x-forwarded-uri",
+		"--method-from", "x-forwarded-method", "--cookie-domain", domain, "--cors-origin", s.origin("app"))
+
+	documented, err := os.ReadFile("../../docs/proxies/nginx.conf")
+	must(t, err)
+	addresses := strings.NewReplacer("listen 80", "listen "+s.address, "server_name localhost", "server_name ."+domain,
+		"127.0.0.1:7480", gateway, "127.0.0.1:3000", python)
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil,
+		`daemon off; master_process off; pid pid; error_log stderr; events {}
+		http { access_log off; client_body_temp_path body; proxy_temp_path proxy; %s }`,
+		addresses.Replace(string(documented))), 0o600))
+	listen(t, s.address, "nginx", "-p", dir, "-c", "nginx.conf")
+}
+
+// listen runs a program until the test ends, and waits until it accepts connections at an address.
+func listen(t *testing.T, address, program string, args ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.Stderr, cmd.WaitDelay = t.Output(), timeout
+	must(t, cmd.Start())
+	t.Cleanup(func() { cmd.Wait() })
+	e2e.Await(t, program+" to listen", func() bool {
+		conn, err := net.Dial("tcp", address)
+		return err == nil && conn.Close() == nil
+	})
+}
