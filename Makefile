@@ -64,16 +64,16 @@ image-files: build ## Lay out in bin/image what goes into the image
 	install -D bin/keyquorum bin/image/keyquorum
 	# What a new volume takes its owner and mode from.
 	install -d -m 0700 bin/image/volumes/{data,secrets,operator}
-	install -d -m 0700 bin/image/volumes/setup/{root,node1,node2,node3,operator}
+	install -d -m 0700 bin/image/volumes/setup/{root,node1,node2,node3,operator,gateway}
 
 .PHONY: image
 image: image-files ## Build IMAGE, of the binary that this machine built
 	sed -n '/^FROM scratch/,$$ { s|--from=build ||; s|/src/||; p }' Dockerfile $(if $(PLANTED),| sed '$$a ENV KEYQUORUM_FAULT=$(PLANTED)') | docker build --quiet --tag $(IMAGE) --file - .
 
 .PHONY: up
-up: image ## Start three nodes in containers, and wait until they are ready
+up: image ## Start three nodes and a gateway in containers, and wait until they are ready
 	KEYQUORUM_IMAGE=$(IMAGE) $(COMPOSE) up --no-build --detach
-	@for node in node1 node2 node3; do \
+	@for node in node1 node2 node3 gateway; do \
 	  for ((tries = 60; tries > 0; tries--)); do \
 	    if $(COMPOSE) exec -T $$node /keyquorum health --addr http://127.0.0.1:7403 >/dev/null 2>&1; then echo "$$node is ready"; continue 2; fi; \
 	    sleep 1; \
@@ -226,6 +226,11 @@ client-modules: ## Print the modules that a program gets with the Go client, whi
 mod-check: client-modules ## Fail if go.mod is not tidy or a module's content has changed
 	$(GO) mod tidy -diff
 	$(GO) mod verify
+
+.PHONY: cross
+cross: ## Compile the command for Windows and macOS: docs/PLATFORMS.md
+	GOOS=windows GOARCH=amd64 $(GO) build ./cmd/... ./client/...
+	GOOS=darwin GOARCH=arm64 $(GO) build ./cmd/... ./client/...
 
 .PHONY: wasip1
 wasip1: ## Build what has to run on wasip1

@@ -1,12 +1,9 @@
-# A cluster of three nodes on one machine: `docker compose up --build`, or `make up`, which takes the binary that this
-# machine built. docs/OPERATIONS.md says what is where. For real use, each node belongs on a machine of its own.
+# A cluster of three nodes and a gateway on one machine: `docker compose up --build`, or `make up`, which uses the
+# binary that this machine built. See docs/OPERATIONS.md. In production, each node belongs on a machine of its own.
 
 x-hardened: &hardened
   image: ${KEYQUORUM_IMAGE:-keyquorum}
-  build:
-    context: .
-    args:
-      VERSION: ${VERSION:-unknown}
+  pull_policy: never # the service "setup" builds it
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -49,10 +46,14 @@ x-operator: &operator
   volumes: ["operator:/operator:ro"]
 
 services:
-  # Makes a CA, the master keyring, and what each node and an operator needs, unless it is there. Every key of every user is
+  # Makes a CA, the master keyring, and what each node, the gateway and an operator need, unless it is there. Every key of every user is
   # sealed with the keyring: back the volume "root" up.
   setup:
     <<: *hardened
+    build:
+      context: .
+      args:
+        VERSION: ${VERSION:-unknown}
     command:
       - setup
       - --if-missing
@@ -60,6 +61,7 @@ services:
       - --node=node1=node1,node1.peers,localhost,127.0.0.1
       - --node=node2=node2,node2.peers,localhost,127.0.0.1
       - --node=node3=node3,node3.peers,localhost,127.0.0.1
+      - --client=gateway=verifier
     network_mode: none
     volumes:
       - root:/setup/root
@@ -67,6 +69,7 @@ services:
       - node2-secrets:/setup/node2
       - node3-secrets:/setup/node3
       - operator:/setup/operator
+      - gateway-secrets:/setup/gateway
 
   # Founds the cluster at node1, unless that was done, and waits until all vote.
   founder:
@@ -79,6 +82,22 @@ services:
     <<: *operator
     networks: [clients, peers]
     profiles: [cli]
+
+  # Authenticates requests for proxies in the network "clients", at gateway:7480. That port has no TLS, and whoever
+  # reaches it can test tokens: do not publish it.
+  gateway:
+    <<: *node
+    command:
+      - gateway
+      - --listen=0.0.0.0:7480
+      - --listen-beyond-loopback
+      - --probe-listen=0.0.0.0:7403
+      - --addr=node1:7400,node2:7400,node3:7400
+      - --tls-cert=/secrets/tls.crt
+      - --tls-key=/secrets/tls.key
+      - --tls-ca=/secrets/ca.crt
+    networks: [clients]
+    volumes: ["gateway-secrets:/secrets:ro"]
 
   # Raft and gossip listen on the nodes' own network alone.
   node1:
@@ -117,12 +136,13 @@ services:
 networks:
   # Between the nodes: no way in from outside, and none out.
   peers: {internal: true}
-  # Where an application's own containers join, to reach node1:7400, node2:7400 and node3:7400.
+  # Where an application's own containers join, to reach gateway:7480 and node1:7400 to node3:7400.
   clients: {}
 
 volumes:
   root: {}
   operator: {}
+  gateway-secrets: {}
   node1-secrets: {}
   node2-secrets: {}
   node3-secrets: {}

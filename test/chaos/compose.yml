@@ -7,7 +7,7 @@ x-created: &created
 x-hardened: &hardened
   <<: *created
   image: ${KEYQUORUM_IMAGE:-keyquorum}
-  build: {context: ../..}
+  pull_policy: never # the service "setup" builds it
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -41,6 +41,7 @@ services:
   # minutes: in a real one, each node has its own folder alone.
   setup:
     <<: *hardened
+    build: {context: ../..}
     command:
       - setup
       - --if-missing

@@ -6,6 +6,8 @@ package compose
 
 import (
 	"fmt"
+	"net"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -22,7 +24,7 @@ func TestAClusterInContainers(t *testing.T) {
 	founded := d.awaitComplete()
 
 	d.step("what the containers may do")
-	for _, service := range slices.Concat(nodes, once) {
+	for _, service := range slices.Concat(servers, once) {
 		d.checkConfined(service)
 	}
 	for _, node := range nodes {
@@ -37,14 +39,17 @@ func TestAClusterInContainers(t *testing.T) {
 	alice, bob := d.issue("node1", "alice"), d.issue("node3", "bob")
 	d.valid(alice, nodes...)
 	d.valid(bob, nodes...)
+	d.checkGateway(bob, http.StatusOK, "bob")
 	if r := d.ask("node2", "", "revoke", "bob"); r.code != 0 {
 		t.Fatalf("revoke exits %d: %s", r.code, r.errors)
 	}
 	d.revoked(bob, nodes...)
+	d.checkGateway(bob, http.StatusUnauthorized, "")
 	keep := func() {
 		t.Helper()
 		d.valid(alice, nodes...)
 		d.revoked(bob, nodes...)
+		d.checkGateway(alice, http.StatusOK, "alice")
 		if s := d.awaitComplete(); s.ClusterID != founded.ClusterID || !slices.EqualFunc(s.Members, founded.Members, sameMember) {
 			t.Fatalf("the cluster was %+v, and is %+v", founded, s)
 		}
@@ -180,6 +185,26 @@ func (d *deployment) checkReach(node string) {
 		if r.code != code || code != 0 && !strings.Contains(r.errors, "connection refused") {
 			d.Errorf("asked at %s from the clients' network, %s exits %d: %s", port, node, r.code, r.errors)
 		}
+	}
+}
+
+// checkGateway sends a token to the gateway as a proxy in the clients' network does.
+func (d *deployment) checkGateway(token string, status int, user string) {
+	d.Helper()
+	ip := d.container("gateway").NetworkSettings.Networks[project+"_clients"].IPAddress
+	req, err := http.NewRequest(http.MethodGet, "http://"+net.JoinHostPort(ip, "7480")+"/auth/page", http.NoBody)
+	if err != nil || ip == "" {
+		d.Fatalf("the gateway is at %q: %v", ip, err)
+	}
+	req.Header.Set("Authorization", "Bearer "+token)
+	direct := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: timeout}
+	res, err := direct.Do(req)
+	if err != nil {
+		d.Fatal(err)
+	}
+	defer res.Body.Close()
+	if got := res.Header.Get("X-Auth-User"); res.StatusCode != status || got != user {
+		d.Errorf("the gateway responds %d for user %q, want %d for %q", res.StatusCode, got, status, user)
 	}
 }
 

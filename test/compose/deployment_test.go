@@ -28,7 +28,9 @@ const (
 
 var (
 	nodes = []string{"node1", "node2", "node3"}
-	once  = []string{"setup", "founder"}
+	// servers are the services that keep running.
+	servers = append([]string{"gateway"}, nodes...)
+	once    = []string{"setup", "founder"}
 )
 
 // interrupted ends commands in progress, so that an interrupted test still cleans up.
@@ -196,7 +198,8 @@ type container struct {
 		RW          bool
 	}
 	NetworkSettings struct {
-		Ports map[string][]struct {
+		Networks map[string]struct{ IPAddress string }
+		Ports    map[string][]struct {
 			HostIP string `json:"HostIp"`
 		}
 	}
@@ -236,11 +239,11 @@ func (d *deployment) takeOperator() {
 	}
 }
 
-// awaitHealthy waits until docker reports the nodes as healthy, and the one-shot services have ended.
+// awaitHealthy waits until docker reports the servers as healthy, and the one-shot services have ended.
 func (d *deployment) awaitHealthy() {
 	d.Helper()
-	for _, node := range nodes {
-		d.await(node+" healthy", func() bool { return d.container(node).State.Health.Status == "healthy" })
+	for _, server := range servers {
+		d.await(server+" healthy", func() bool { return d.container(server).State.Health.Status == "healthy" })
 	}
 	for _, service := range once {
 		d.await(service+" done", func() bool { return d.container(service).State.Status == "exited" })

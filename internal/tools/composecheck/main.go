@@ -1,5 +1,5 @@
 // Command composecheck loads compose files with the library that docker compose v2 itself loads them with, and fails
-// if it refuses one.
+// if it refuses one, or if several services build one image: Compose builds them in parallel, and they collide.
 package main
 
 import (
@@ -23,13 +23,23 @@ func main() {
 }
 
 func load(file string) ([]string, error) {
-	options, err := cli.NewProjectOptions([]string{file}, cli.WithOsEnv)
+	options, err := cli.NewProjectOptions([]string{file}, cli.WithOsEnv, cli.WithProfiles([]string{"*"}))
 	if err != nil {
 		return nil, err
 	}
 	project, err := options.LoadProject(context.Background())
 	if err != nil {
 		return nil, err
+	}
+	builders := map[string]string{}
+	for name, service := range project.Services {
+		if service.Build == nil || service.Image == "" {
+			continue
+		}
+		if other, ok := builders[service.Image]; ok {
+			return nil, fmt.Errorf("%s and %s both build %s: keep build in one of them", other, name, service.Image)
+		}
+		builders[service.Image] = name
 	}
 	return project.ServiceNames(), nil
 }
