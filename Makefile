@@ -129,12 +129,16 @@ chaos: chaos-image ## Break a cluster in containers for DURATION, by SEED, FAULT
 	$(await_chaos); exit $$status
 
 .PHONY: browser-test
-browser-test: ## Look at the example application and at a chaos report with BROWSER: Chromium, or one that speaks like it
+browser-test: ## Use the example, a site with subdomains and a chaos report in BROWSER; needs nginx and python3
 	KEYQUORUM_BROWSER='$(BROWSER)' $(GO) test -count=1 -timeout 5m -v ./test/browser
 
 .PHONY: gateway-test
-gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, as docs/GATEWAYS.md has them
+gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configured by docs/proxies
 	$(GO) test -count 1 -timeout 15m ./test/gateways -full
+
+.PHONY: integrations
+integrations: $(GOLANGCI) ## Test and lint the examples for chi and grpc-go, which are a module of their own
+	cd docs/integrations && $(GO) mod tidy -diff && $(GO) vet ./... && $(GO) test ./... && $(GOLANGCI) run ./...
 
 .PHONY: e2e
 e2e: ## Run all rounds of the tests of the real binary as processes
