@@ -63,7 +63,11 @@ func (g *Gateway) decide(set *rules.Set, r *http.Request, page string) (d rules.
 			return d, err
 		}
 	}
-	d, err = set.Match(g.realm, withMethods(targets, method, r.Header)...)
+	all, err := withMethods(targets, method, r.Header)
+	if err != nil {
+		return d, err
+	}
+	d, err = set.Match(g.realm, all...)
 	switch {
 	case err != nil && len(targets) > 1:
 		return d, fmt.Errorf("%w; the request names several URLs: set --url-from", err)

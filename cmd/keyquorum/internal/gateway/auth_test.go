@@ -93,6 +93,8 @@ func TestOnlyTheConfiguredSourcesCount(t *testing.T) {
 		ask(401, "POST", "/news", "GET", "/news")
 		ask(401, "GET", "/x", "GET", "/news")
 		ask(401, "GET", "/news", "GET", "/news", "X-HTTP-Method-Override", "DELETE")
+		ask(401, "GET", "/news", "GET", "/news", "X_Http.Method", "GET, delete")
+		ask(403, "GET", "/news", "GET", "/news", "X-Http-Method", strings.Repeat("GET,", 100))
 		r.expect(503, "GET /auth", "X-Forwarded-Method", "GET", "X-Original-Method", "GET")
 		if i > 0 {
 			ask(503, "GET", "/x", "GET", "/x", "X-Forwarded-Uri", "/news", "X-Original-URL", "https://a/news")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
@@ -127,18 +128,24 @@ func (s MethodSource) method(r *http.Request) (string, error) {
 var otherMethods = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override", requestMethodHeader}
 
 // withMethods returns the targets with each method that the application could act on.
-func withMethods(targets []rules.Target, method string, header http.Header) []rules.Target {
-	if method == "" {
-		return targets
+func withMethods(targets []rules.Target, method string, header http.Header) ([]rules.Target, error) {
+	if method == "" || len(targets) == 0 {
+		return targets, nil
 	}
-	for i, target := range targets {
-		targets[i].Method = method
-		for _, name := range otherMethods {
-			if first, _, _ := strings.Cut(header.Get(name), ","); first != "" {
-				target.Method = strings.TrimSpace(first)
-				targets = append(targets, target)
-			}
+	methods := []string{method}
+	for name, values := range header {
+		if slices.ContainsFunc(otherMethods, func(known string) bool { return isRead(name, known) }) {
+			methods = append(methods, strings.Fields(strings.ReplaceAll(strings.Join(values, " "), ",", " "))...)
 		}
 	}
-	return targets
+	if len(methods) > maxGuesses {
+		return nil, errors.New("the request names too many methods")
+	}
+	var all []rules.Target
+	for _, target := range targets {
+		for _, target.Method = range methods {
+			all = append(all, target)
+		}
+	}
+	return all, nil
 }
