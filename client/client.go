@@ -17,9 +17,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
@@ -67,18 +67,6 @@ type Config struct {
 	MaxKept int
 	// WrapTransport can add tracing and metrics to the requests that the client sends to nodes; nil adds nothing.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
-}
-
-// FromEnv returns a Config from the environment variables that the command line uses too: KEYQUORUM_ADDR, with commas between addresses,
-// KEYQUORUM_TLS_CA, KEYQUORUM_TLS_CERT, KEYQUORUM_TLS_KEY, KEYQUORUM_API_TOKEN and KEYQUORUM_API_TOKEN_FILE; and from KEYQUORUM_REGION.
-func FromEnv() Config {
-	env := func(name string) string { return strings.TrimSpace(os.Getenv("KEYQUORUM_" + name)) }
-	return Config{
-		Addrs:  []string{env("ADDR")},
-		CAFile: env("TLS_CA"), CertFile: env("TLS_CERT"), KeyFile: env("TLS_KEY"),
-		APIToken: env("API_TOKEN"), APITokenFile: env("API_TOKEN_FILE"),
-		Region: env("REGION"),
-	}
 }
 
 // Client asks the nodes of a cluster. If one does not answer, it asks another, where that is safe. A call ends with its context; without a
@@ -131,10 +119,7 @@ func (c Config) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "{Addrs:%q}", c.Add
 // addresses returns the addresses, of which one text can have several.
 func (c *Config) addresses() (all []string, err error) {
 	for _, text := range c.Addrs {
-		for address := range strings.SplitSeq(text, ",") {
-			if address = strings.TrimSpace(address); address == "" {
-				continue
-			}
+		for address := range strings.FieldsFuncSeq(text, separatesAddresses) {
 			all = append(all, address)
 			if c.CAFile == "" && !strings.Contains(address, "://") && rpcclient.IsReadable(address) {
 				err = errors.Join(err, fmt.Errorf("Addrs: %s is on another machine: set CAFile to use TLS, or write http:// if nobody can read or change the traffic", address)) //nolint:staticcheck // it begins with the field's name
@@ -146,6 +131,8 @@ func (c *Config) addresses() (all []string, err error) {
 	}
 	return all, err
 }
+
+func separatesAddresses(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`,;"'`, r) }
 
 func (c *Config) options() []rpcclient.Option {
 	options := []rpcclient.Option{rpcclient.WithRegion(c.Region)}

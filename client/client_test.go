@@ -127,7 +127,6 @@ func TestZeroValuesAreRefused(t *testing.T) {
 	kq := clienttest.New(t).Client(client.Config{})
 	alice := token(t, kq, "alice")
 	ctx := t.Context()
-	ignore := func(_ any, err error) error { return err }
 	for name, err := range map[string]error{
 		"Issue":                      ignore(kq.Issue(ctx, "", nil)),
 		"Issue, claims":              ignore(kq.Issue(ctx, "alice", "text")),

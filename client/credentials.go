@@ -118,6 +118,6 @@ func isPlaceholder(s string) bool {
 // consistsOf reports whether s is not empty and has only ASCII letters, digits and the given marks.
 func consistsOf(s, marks string) bool {
 	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return !strings.ContainsRune(marks, r) && (r < '0' || r > '9') && (r < 'A' || r > 'Z') && (r < 'a' || r > 'z')
+		return (r < '0' || r > '9') && (r < 'A' || r > 'Z') && (r < 'a' || r > 'z') && !strings.ContainsRune(marks, r)
 	})
 }

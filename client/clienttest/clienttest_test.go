@@ -72,3 +72,20 @@ func TestNoGoroutineIsLeft(t *testing.T) {
 		}
 	}
 }
+
+func TestAClusterHasItsSettings(t *testing.T) {
+	cluster := clienttest.NewWith(t, clienttest.Settings{
+		MinTTL: time.Minute, DefaultTTL: 48 * time.Hour, Strict: true, NoLeases: true, MaxStaleness: 3 * time.Second,
+	})
+	nodes, err := rpcclient.New(cluster.Addrs())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nodes.Close()
+	res, err := nodes.GetSettings(t.Context())
+	s := res.GetSettings()
+	if s.GetMinTtl().AsDuration() != time.Minute || s.GetDefaultTtl().AsDuration() != 48*time.Hour ||
+		s.GetMode().String() != "STRICT" || s.GetLeases() || s.GetMaxStaleness().AsDuration() != 3*time.Second {
+		t.Errorf("%v, %v", s, err)
+	}
+}

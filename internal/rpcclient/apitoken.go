@@ -1,7 +1,6 @@
 package rpcclient
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -36,6 +35,7 @@ type tokenState struct {
 }
 
 func newAPIToken(token secret.Text) (*apiToken, error) {
+	token = secret.NewText(secret.Unwrap(token.Reveal()))
 	if !isAPIToken(token.Reveal()) {
 		return nil, errors.New("it is not of the form of an API token, kq_ID_SECRET")
 	}
@@ -89,7 +89,7 @@ func readAPIToken(path string) (secret.Text, error) {
 		return secret.Text{}, err
 	}
 	defer clear(content)
-	token := string(bytes.TrimSpace(content))
+	token := secret.Unwrap(string(content))
 	if !isAPIToken(token) {
 		return secret.Text{}, fmt.Errorf("%s does not hold an API token alone, of the form kq_ID_SECRET", path)
 	}
