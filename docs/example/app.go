@@ -39,7 +39,7 @@ func newApp(cfg client.Config, users *users, log *slog.Logger) (*app, error) {
 func (a *app) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /login", a.kq.Optional(http.HandlerFunc(a.logInPage)))
-	mux.HandleFunc("POST /login", a.logIn)
+	mux.Handle("POST /login", a.kq.Optional(http.HandlerFunc(a.logIn)))
 	mux.Handle("GET /{$}", a.kq.Require(a.renew(a.home)))
 	mux.Handle("POST /logout", a.kq.Require(http.HandlerFunc(a.logOut)))
 	mux.Handle("GET /style.css", http.FileServerFS(files))
@@ -76,19 +76,10 @@ func (a *app) logIn(w http.ResponseWriter, r *http.Request) {
 
 // endOldSession ends the session that the browser had until now, as nobody could see that it goes on.
 func (a *app) endOldSession(r *http.Request) {
-	cookie, err := r.Cookie(client.DefaultCookieName)
-	if err != nil {
-		return
-	}
-	old, err := a.kq.Verify(r.Context(), cookie.Value)
-	if errors.Is(err, client.ErrInvalidToken) {
-		return
-	}
-	if err == nil {
-		err = a.kq.Logout(r.Context(), old)
-	}
-	if err != nil {
-		a.log.WarnContext(r.Context(), "cannot end the browser's old session", "err", err)
+	if old := client.FromContext(r.Context()); old != nil {
+		if err := a.kq.Logout(r.Context(), old); err != nil {
+			a.log.WarnContext(r.Context(), "cannot end the browser's old session", "err", err)
+		}
 	}
 }
 
