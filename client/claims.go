@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -47,14 +48,7 @@ func (v *Verified) decodeClaims(into any, without []string) error {
 	if v == nil || v.payload.Empty() {
 		return refused("verified", "it is nil, or made by hand: use the result of Verify, FromContext or FakeUser")
 	}
-	var claims map[string]json.RawMessage
-	if err := decode(v.payload, &claims); err != nil {
-		return err
-	}
-	for _, name := range without {
-		delete(claims, name)
-	}
-	text, err := json.Marshal(claims)
+	text, err := v.claimsJSON(without)
 	if err != nil {
 		return err
 	}
@@ -64,6 +58,21 @@ func (v *Verified) decodeClaims(into any, without []string) error {
 		return fmt.Errorf("decode the token's claims into %T: %w", into, err)
 	}
 	return nil
+}
+
+// claimsJSON returns the token's claims, except for the named ones.
+func (v *Verified) claimsJSON(without []string) ([]byte, error) {
+	if len(without) == 0 {
+		return base64.RawURLEncoding.DecodeString(v.payload.Reveal())
+	}
+	var claims map[string]json.RawMessage
+	if err := decode(v.payload, &claims); err != nil {
+		return nil, err
+	}
+	for _, name := range without {
+		delete(claims, name)
+	}
+	return json.Marshal(claims)
 }
 
 // dropCopied removes the registered claims that were read from a token, since the cluster sets them anew. Those that
