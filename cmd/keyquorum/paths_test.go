@@ -103,3 +103,12 @@ func TestAGatewayDoesNotTakeANodesProbeAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestClaimsFromTheHomeDirectory(t *testing.T) {
+	root := layOut(t, `{"city": "Bonn"}`, "")
+	t.Setenv("HOME", root)
+	t.Setenv("USERPROFILE", root)
+	sh := atDev(t)
+	token := sh.must(0, "issue", "ada", "--claims", "@~/etc/k.yaml").out // shells do not expand ~ after @
+	wants(t, sh.must(0, "verify", token).out, "Bonn")
+}

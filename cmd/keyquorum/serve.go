@@ -3,10 +3,12 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -96,6 +98,9 @@ func (c *serveCommand) Run(ctx context.Context, s *cli.Session) error {
 	if err != nil {
 		return err
 	}
+	if err := c.resolveDataDir(s); err != nil {
+		return err
+	}
 	config := server.Config{Settings: c.Settings, Node: node.Config{
 		Version: thisBuild().Version, Keyring: keyring, KeyringProvider: store, MaxConns: maxConns(log),
 		Timing: map[string]timing.Timing{"lan": timing.LAN(), "wan": timing.WAN()}[c.Timing], Logger: log,
@@ -111,6 +116,24 @@ func (c *serveCommand) Run(ctx context.Context, s *cli.Session) error {
 		log.Info("stopped gracefully")
 	}
 	return err
+}
+
+// resolveDataDir makes the data directory absolute. A relative one without a node gets a warning: a first start cannot
+// be told from a restart in the wrong working directory.
+func (c *serveCommand) resolveDataDir(s *cli.Session) error {
+	if filepath.IsAbs(c.DataDir) {
+		return nil
+	}
+	abs, err := filepath.Abs(c.DataDir)
+	if err != nil {
+		return fmt.Errorf("--data-dir: %w: write an absolute path", err)
+	}
+	if !cli.HasNode(abs) {
+		s.Warnf(`--data-dir: creating a new node in %s. If this node has run from another working directory, `+
+			`do not run "keyquorum init": restart it with the absolute path of its data`, abs)
+	}
+	c.DataDir = abs
+	return nil
 }
 
 func (c *serveCommand) logger(out *cli.Printer) *slog.Logger {

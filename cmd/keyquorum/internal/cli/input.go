@@ -103,6 +103,10 @@ func scalars(n *yaml.Node) (list []string) {
 // Read returns the content of a file, which may be a pipe, or of stdin if the path is "-", for the flag or argument what. It returns when
 // ctx ends, even if the other end of the pipe has sent nothing.
 func (s *Session) Read(ctx context.Context, what, path string) ([]byte, error) {
+	path, err := expandHome(path)
+	if err != nil {
+		return nil, Usagef("%s: %s", what, err)
+	}
 	if path == "-" && isTerminal(s.Stdin) {
 		end := "Ctrl-D"
 		if runtime.GOOS == "windows" {

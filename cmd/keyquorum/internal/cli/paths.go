@@ -53,15 +53,25 @@ func (s *settings) expand(text string, isList bool) []string {
 		paths = split(paths[0])
 	}
 	for i, path := range paths {
-		if rest, ok := strings.CutPrefix(filepath.ToSlash(path), "~/"); ok {
-			home, err := os.UserHomeDir()
-			if err != nil {
-				s.fault(path, err.Error()+": write an absolute path")
-			}
-			paths[i] = filepath.Join(home, rest)
+		var err error
+		if paths[i], err = expandHome(path); err != nil {
+			s.fault(path, err.Error())
 		}
 	}
 	return paths
+}
+
+// expandHome replaces a leading ~/ with the home directory, unless the path exists as it is written.
+func expandHome(path string) (string, error) {
+	rest, ok := strings.CutPrefix(filepath.ToSlash(path), "~/")
+	if !ok || exists(path) {
+		return path, nil
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return path, fmt.Errorf("%w: write an absolute path", err)
+	}
+	return filepath.Join(home, rest), nil
 }
 
 // readings returns both meanings of a relative path in the settings file: from the working directory, and from the file's.
@@ -99,7 +109,7 @@ func (s *settings) findDataDir(where, path string) string {
 	}
 	working, beside := s.readings(path)
 	for _, sign := range []struct{ working, beside bool }{
-		{hasNode(path), hasNode(beside)},
+		{HasNode(path), HasNode(beside)},
 		{isEmptyDir(path), isEmptyDir(beside)},
 		{s.hasKeysIn("."), s.hasKeysIn(s.dir)},
 	} {
@@ -116,7 +126,8 @@ func (s *settings) findDataDir(where, path string) string {
 	return path
 }
 
-func hasNode(dir string) bool { return exists(filepath.Join(dir, "node.json")) }
+// HasNode reports whether dir is a node's data directory.
+func HasNode(dir string) bool { return exists(filepath.Join(dir, "node.json")) }
 
 // isEmptyDir also accepts the root of a new file system.
 func isEmptyDir(dir string) bool {
