@@ -39,6 +39,11 @@ func (c *apiTokenCreateCommand) Run(ctx context.Context, s *cli.Session) error {
 	if !slices.Contains(c.Role, "issuer") && !slices.Contains(c.Role, "operator") {
 		s.Ignored("without the role issuer", "audience", "max-ttl")
 	}
+	for flag, names := range map[string][]string{"user": c.User, "user-prefix": c.UserPrefix, "audience": c.Audience} {
+		if strings.Contains(strings.Join(names, ""), "*") {
+			s.Warnf("--%s: * is not a wildcard: it matches only itself", flag)
+		}
+	}
 	req := &v1.CreateAPITokenRequest{Name: c.Name, NeverExpires: c.TTL == 0}
 	if c.TTL != 0 {
 		req.Ttl = durationpb.New(c.TTL)

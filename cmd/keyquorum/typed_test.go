@@ -164,3 +164,44 @@ func TestTheNodesNotesAreShownBesideTheResult(t *testing.T) {
 	wants(t, sh.must(0, "revoke", "bob").errors, "warning: ", "session")
 	wants(t, sh.must(0, "revoke", "ada", "--session=a", "--session=b").errors, "session a: ", "; session b: ")
 }
+
+func TestHealthWarnsOfTLSFlagsWithPlainHTTP(t *testing.T) {
+	t.Chdir(t.TempDir())
+	url, _ := startDev(t)
+	at(t, url).must(0, "setup", "c")
+	args := []string{
+		"health", "--tls-ca=c/operator/ca.crt", "--tls-cert=c/operator/" + leafCert, "--tls-key=c/operator/" + leafKey,
+	}
+	const why = ": has no effect with an http:// address"
+	wants(t, at(t, url).must(0, args...).errors, "--tls-ca"+why, "--tls-cert"+why, "--tls-key"+why)
+	if r := at(t, strings.TrimPrefix(url, "http://")).must(3, args...); strings.Contains(r.errors, why) {
+		t.Errorf("an address without a scheme uses TLS: %s", r.errors)
+	}
+}
+
+func TestAnAPITokenIsNotRevokedAsAUser(t *testing.T) {
+	sh := atDev(t)
+	apiToken := strings.TrimSpace(sh.must(0, "api-token", "create", "--role=verifier", "--ttl=1d").out)
+	for _, text := range []string{apiToken, "Bearer " + apiToken} {
+		r := sh.run("revoke", text)
+		wants(t, r.errors, "keyquorum api-token revoke "+strings.Split(apiToken, "_")[1])
+		if log := sh.must(0, "audit", "--json").out; r.code == 0 || strings.Contains(r.out+r.errors+log, apiToken) {
+			t.Errorf("want a refusal, and the secret nowhere: %+v\n%s", r, log)
+		}
+	}
+	token := sh.must(0, "issue", apiToken).out // no choice of name protects a user from being logged out
+	sh.must(0, "revoke", apiToken)
+	sh.must(1, "verify", token)
+}
+
+func TestWildcardsInLimitsGetAWarning(t *testing.T) {
+	sh := atDev(t)
+	for _, flag := range []string{"--user", "--user-prefix", "--audience"} {
+		for value, want := range map[string]bool{"shop-*": true, "shop-": false} {
+			r := sh.must(0, "api-token", "create", "--role=issuer", "--ttl=1d", flag, value)
+			if strings.Contains(r.errors, flag+": * is not a wildcard") != want {
+				t.Errorf("%s %s: %s", flag, value, r.errors)
+			}
+		}
+	}
+}

@@ -4,7 +4,9 @@ import (
 	"fmt"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/secret"
 	"github.com/keyquorum/keyquorum/internal/token"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -34,6 +36,16 @@ func whyNotAToken(raw string) string {
 		return "the token is malformed: send the whole token as Issue returned it, and nothing else"
 	}
 	return "the token's signature is wrong: send the token as Issue returned it"
+}
+
+// refuseAPIToken returns an error for an API token in place of a user. Revoking that user would leave the API token
+// valid, and write it to the audit log. A user who really has such a name can still be logged out.
+func refuseAPIToken(user string, view *fsm.View) error {
+	id, _, ok := identity.ParseAPIToken(secret.Unwrap(user))
+	if !ok || len(view.Sessions(user)) > 0 {
+		return nil
+	}
+	return fault.Invalid("user", `is an API token, and was not revoked: use "keyquorum api-token revoke `+id+`"`)
 }
 
 // whyNoneEnded says why a committed revocation found no session in view.

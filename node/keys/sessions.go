@@ -42,6 +42,9 @@ func (s *Service) Revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.Revoke
 }
 
 func (s *Service) revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.RevokeResponse, error) {
+	if err := refuseAPIToken(req.GetUser(), s.view()); err != nil {
+		return nil, err
+	}
 	var op fsm.Op = fsm.Revoke{User: req.GetUser(), Session: req.GetSession(), Unnamed: req.GetUnnamed()}
 	if req.Token != nil {
 		var err error
