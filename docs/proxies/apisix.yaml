@@ -11,7 +11,7 @@ routes:
         uri: http://127.0.0.1:7480/auth
         timeout: 5000
         status_on_error: 503
-        request_headers: [Authorization, Cookie]
+        request_headers: [Authorization, Cookie, X-HTTP-Method-Override, X-HTTP-Method, X-Method-Override]
         upstream_headers: [X-Auth-User, X-Auth-Session, X-Auth-Plan]
         client_headers: [Set-Cookie, WWW-Authenticate]
       # forward-auth cannot add headers to the application's response, so APISIX handles CORS itself.

@@ -36,8 +36,8 @@ static_resources:
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
                       status_on_error: {code: ServiceUnavailable}
-                      allowed_headers: # the gateway refuses forged identity headers in any spelling
-                        patterns: [{exact: cookie}, {exact: origin}, {safe_regex: {regex: x.auth.+}}]
+                      allowed_headers: # with x, the gateway sees method overrides and forged identity headers
+                        patterns: [{exact: cookie}, {exact: origin}, {prefix: x}]
                       http_service:
                         server_uri: {uri: "http://keyquorum", cluster: keyquorum, timeout: 5s}
                         path_prefix: /auth

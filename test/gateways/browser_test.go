@@ -114,6 +114,12 @@ func checkMethodAndURL(r *rig, _ http.Header) {
 	if res := r.fetch("GET", "/catalog", nil); res.status != 200 {
 		r.Errorf("a public method: %+v", res)
 	}
+	for _, name := range []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override", "X_Http_Method"} {
+		res := r.fetch("GET", "/catalog", http.Header{name: {"DELETE"}})
+		if res.got != nil && res.got.header.Get(name) != "" {
+			r.Errorf("a guest reached the application with %s: DELETE", name)
+		}
+	}
 	forged := http.Header{
 		"X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/catalog"}, "X-Forwarded-Host": {"open.example"},
 		"X-Original-Method": {"GET"}, "X-Original-Url": {"http://open.example/catalog"},

@@ -10,15 +10,12 @@ import (
 )
 
 type envoyPatterns struct {
-	Patterns []struct {
-		Exact, Prefix string
-		SafeRegex     struct{ Regex string } `yaml:"safe_regex"`
-	}
+	Patterns []struct{ Exact, Prefix string }
 }
 
 func (p envoyPatterns) names() (all names) {
 	for _, one := range p.Patterns {
-		all = append(all, cmp.Or(one.Exact, one.SafeRegex.Regex, one.Prefix+".*"))
+		all = append(all, cmp.Or(one.Exact, one.Prefix+".*"))
 	}
 	return all
 }
