@@ -227,6 +227,22 @@ func TestNginxRefusesAForgedUserInALocationWithOwnHeaders(t *testing.T) {
 	}
 }
 
+func TestThePageRepairsTheReleasedNginxConfiguration(t *testing.T) {
+	page := (&rig{TB: t}).read("../../docs/GATEWAYS.md")
+	_, lines, _ := strings.Cut(page, "```nginx\n")
+	lines, _, _ = strings.Cut(lines, "```")
+	p := proxies[0]
+	p.released = true
+	p.changes = []string{"internal;", "internal;" + lines, "location / {", "location / { proxy_set_header X-Own 1;"}
+	r := p.start(t)
+	ada := cookie(r.issue("shop", "ada", nil))
+	for want, header := range map[int]http.Header{200: ada, 403: with(ada, "X-Auth-User", "bob")} {
+		if res := r.fetch("GET", "/", header); res.status != want {
+			t.Errorf("want %d: %+v", want, res)
+		}
+	}
+}
+
 func TestReleasedConfigurationsStillWork(t *testing.T) {
 	forEachReal(t, func(t *testing.T, p proxy) {
 		p.released = true
