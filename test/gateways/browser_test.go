@@ -97,8 +97,11 @@ func checkCORS(r *rig, ada http.Header) {
 		header http.Header
 		status int
 	}{
-		{"/", ada, 200}, {"/admin", ada, 403}, {"/broken", ada, 500},
-		{"/login", http.Header{}, 200}, {"/", http.Header{}, 401},
+		{"/", ada, 200},
+		{"/admin", ada, 403},
+		{"/broken", ada, 500},
+		{"/login", http.Header{}, 200},
+		{"/", http.Header{}, 401},
 	} {
 		if res := r.fetch("PUT", c.path, with(c.header, "Origin", origin)); res.status != c.status || !res.readable() {
 			r.Errorf("%s, want a readable %d: %+v", c.path, c.status, res)

@@ -129,7 +129,7 @@ func TestOnlyRequestsWithAValidTokenReachTheApplication(t *testing.T) {
 			_, err := r.kq.Verify(t.Context(), expired)
 			return err != nil
 		})
-		ada := bearer(token)
+		ada, both := bearer(token), []string{"Bearer " + token, admin.Get("Authorization")}
 		for _, c := range []struct {
 			name, method, path string
 			header             http.Header
@@ -143,7 +143,7 @@ func TestOnlyRequestsWithAValidTokenReachTheApplication(t *testing.T) {
 			{"expired", "GET", "/", bearer(expired), 0, 401},
 			{"revoked", "GET", "/", bearer(revoked), 0, 401},
 			{"another audience", "GET", "/", bearer(r.issue("bank", "ada", nil)), 0, 403},
-			{"two headers", "GET", "/", with(ada, "Authorization", "Bearer "+token, admin.Get("Authorization")), 0, some4xx},
+			{"two headers", "GET", "/", http.Header{"Authorization": both}, 0, some4xx},
 			{"header and cookie", "GET", "/", with(ada, "Cookie", "session="+token), 0, 200},
 			{"two users", "GET", "/", with(admin, "Cookie", "session="+token), 0, 401},
 			{"a token of 6 KiB", "GET", "/", bearer(long), 0, 200},
@@ -255,8 +255,13 @@ func TestReleasedConfigurationsStillWork(t *testing.T) {
 			header http.Header
 			want   int
 		}{
-			{"/login", nil, 200}, {"/", nil, 401}, {"/", ada, 200}, {"/loans", ada, 403},
-			{"/admin", admin, 200}, {"/admin", ada, 403}, {"/admin", forged, 403},
+			{"/login", nil, 200},
+			{"/", nil, 401},
+			{"/", ada, 200},
+			{"/loans", ada, 403},
+			{"/admin", admin, 200},
+			{"/admin", ada, 403},
+			{"/admin", forged, 403},
 		} {
 			if res := r.fetch("GET", c.path, c.header); res.status != c.want || (res.got != nil) != (c.want == 200) {
 				t.Errorf("%s, want %d: %+v", c.path, c.want, res)
@@ -491,7 +496,8 @@ func TestUsersCanBeSentToALogInPage(t *testing.T) {
 		}
 		defer res.Body.Close()
 		text, _ := io.ReadAll(res.Body)
-		if location := res.Header.Get("Location"); location != "/login" && !strings.Contains(string(text), "url=/login") {
+		location := res.Header.Get("Location")
+		if location != "/login" && !strings.Contains(string(text), "url=/login") {
 			t.Errorf("%d, to %q: %s", res.StatusCode, location, text)
 		}
 		if status, _ := r.send("DELETE", "/cart", nil, 0); status != 401 && status != 302 {

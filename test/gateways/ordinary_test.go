@@ -88,7 +88,7 @@ func checkUpload(r *rig, ada http.Header) {
 		for _, body := range []io.Reader{io.LimitReader(zeros{}, 5e6), strings.NewReader(strings.Repeat("x", 5e6))} {
 			res := r.open("PUT", "/upload", header, body)
 			_ = res.Body.Close()
-			if got := r.app.take(); res.StatusCode != 200 || got == nil || got.body != 5e6 {
+			if got := r.app.take(); res.StatusCode != http.StatusOK || got == nil || got.body != 5e6 {
 				r.Errorf("%T, Expect %q: %s, and the application got %v", body, header["Expect"], res.Status, got)
 			}
 		}
