@@ -50,6 +50,7 @@ function guard(r)
         if name:find("[^%w-]") then request[name] = nil end
     end
     request["Forwarded"], request["X-Forwarded-Host"], request["X-Forwarded-For"] = nil -- Apache would append
+    request["X-Original-URL"], request["X-Rewrite-URL"] = nil -- some frameworks obey these two instead of the path
     request["X-Forwarded-Proto"] = r.is_https and "https" or "http"
     -- Apache removes the headers named there.
     if (request["Connection"] or ""):lower():find("x%-") then return 400 end

@@ -368,6 +368,8 @@ func TestNobodyCanForgeAnIdentity(t *testing.T) {
 			r.forge("/login", "SCRIPT_NAME", "")
 			r.forge("/login", "X-Forwarded-Host", "")
 			r.forge("/login", "Forwarded", "")
+			r.forge("/login", "X-Original-Url", "")
+			r.forge("/login", "X-Rewrite-Url", "")
 		}
 	})
 }
