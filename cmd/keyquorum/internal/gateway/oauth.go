@@ -91,11 +91,9 @@ func (g *Gateway) isAuthentic(r *http.Request) bool {
 
 // introspect verifies a token for one audience, as many frameworks do not check aud themselves.
 func (g *Gateway) introspect(w http.ResponseWriter, r *http.Request, token string) {
-	realm := g.realm
-	realm.Audience = cmp.Or(r.URL.Query().Get("audience"), realm.Audience)
-	hasAudience := func(rule *rules.Rule) bool { return rule.Audience == realm.Audience }
-	if realm != g.realm && !slices.ContainsFunc(g.rules.Load().Rules, hasAudience) {
-		oauthError(w, http.StatusBadRequest, "invalid_request", "audience: neither --audience nor a rule names it")
+	realm, ok := g.requestedRealm(r.Form)
+	if !ok {
+		oauthError(w, http.StatusBadRequest, "invalid_request", "audience: send one that --audience or a rule names")
 		return
 	}
 	kq, err := g.clients.get(realm)
@@ -116,6 +114,17 @@ func (g *Gateway) introspect(w http.ResponseWriter, r *http.Request, token strin
 	default:
 		respond(w, http.StatusOK, body)
 	}
+}
+
+// requestedRealm returns the realm for the audience in a query or form. It fails for an unknown one, or for several.
+func (g *Gateway) requestedRealm(form url.Values) (realm rules.Realm, ok bool) {
+	named := slices.Compact(slices.Concat(form["audience"], form["aud"]))
+	if len(named) != 1 {
+		return g.realm, len(named) == 0
+	}
+	realm = rules.Realm{Audience: named[0], Cookie: g.realm.Cookie}
+	hasAudience := func(rule *rules.Rule) bool { return rule.Or(g.realm).Audience == realm.Audience }
+	return realm, realm == g.realm || slices.ContainsFunc(g.rules.Load().Rules, hasAudience)
 }
 
 // introspection describes a valid token. Of the application's claims, it replaces only "active".

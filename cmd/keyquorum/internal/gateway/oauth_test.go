@@ -27,6 +27,11 @@ func TestIntrospectionIsForOneAudienceAndKeepsClaims(t *testing.T) {
 	r.contains(r.post("/introspect?audience=bank", bank), `"active":true`, `"username":"eve"`)
 	r.contains(r.post("/introspect?audience=bank", shop), `200 {"active":false}`)
 	r.contains(r.post("/introspect?audience=other", shop), "400 ")
+	r.contains(r.post("/introspect", shop+"&audience=bank"), `200 {"active":false}`)
+	r.contains(r.post("/introspect?aud=bank", shop), `200 {"active":false}`)
+	r.contains(r.post("/introspect?audience=bank", bank+"&audience=bank"), `"active":true`)
+	r.contains(r.post("/introspect?audience=shop&audience=bank", shop), "400 ", "audience: ")
+	r.contains(r.post("/introspect?audience=", shop), "400 ", "audience: ")
 	r.contains(r.post("/revoke", shop+"&token="+bank), "400 ")
 	r.contains(r.post("/token", shop), "400 ", "unsupported_grant_type")
 }
