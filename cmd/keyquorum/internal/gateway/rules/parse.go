@@ -8,6 +8,7 @@ import (
 	"iter"
 	"maps"
 	"net/http"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -214,6 +215,8 @@ func (p *parser) path(at string, r *Rule, text string) {
 		p.fault(at, "%q %v", text, err)
 	} else if warning := pathWarning(text); warning != "" {
 		p.warn(at, fmt.Sprintf("%q %s", text, warning))
+	} else if dir, name := path.Split(text); !r.Access.IsOpen() && indexFile.MatchString("/"+name) {
+		p.warn(at, fmt.Sprintf("%q does not cover %q, often the same page: write that, with exact: true", text, dir))
 	}
 	parsed.exact = r.Exact
 	r.Path, r.pattern = text, parsed

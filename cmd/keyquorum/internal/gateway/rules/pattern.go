@@ -28,6 +28,10 @@ var (
 	placeholder = regexp.MustCompile(`^(\*|:[\pL_][\pL\d_-]*|\{[\pL_][\pL\d_-]*\})$`)
 	// foreignSyntax finds the marks of regular expressions, globs, lists, queries and other routers in a segment.
 	foreignSyntax = regexp.MustCompile(`[*?#;\[\]{}<>|^\\"“”\pC]|\.\+|^\.\.\.$|^[:\pZ]|[.(-]:|,\pZ|[$,(\pZ]$`)
+	// indexFile matches the rest of a path that names a directory's own page.
+	indexFile = regexp.MustCompile(`(?i)^/index\.(html?|php\d?)(/|$)`)
+	// script matches a segment that is served whatever follows it.
+	script = regexp.MustCompile(`(?i)\.php\d?$`)
 )
 
 func parsePattern(text string) (pattern, error) {
@@ -109,18 +113,18 @@ func (p *pattern) mayMatch(path string) bool {
 }
 
 func (s segments) mayMatch(path string, exact bool) bool {
+	var got string
 	for i, want := range s {
 		if path == "" || path == "/" {
 			return false
 		}
-		var got string
 		got, path = cutSegment(path)
 		isLast := i == len(s)-1
 		if want != wildcard && !resembles(got, want, isLast) && !resembles(decode(got), want, isLast) {
 			return false
 		}
 	}
-	return !exact || path == "" || path == "/"
+	return !exact || path == "" || path == "/" || indexFile.MatchString(path) || script.MatchString(got)
 }
 
 func resembles(got, want string, allowSuffix bool) bool {
@@ -137,6 +141,11 @@ func cutSegment(path string) (segment, rest string) {
 		return path[:i], path[i:]
 	}
 	return path, ""
+}
+
+// contains reports whether p has all pages of other.
+func (p *pattern) contains(other *pattern) bool {
+	return p.segments.contains(other.segments) && (!p.exact || other.exact && len(p.segments) == len(other.segments))
 }
 
 // contains reports whether all pages below other are also below s.

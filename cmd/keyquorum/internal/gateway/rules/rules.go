@@ -131,8 +131,8 @@ func Parse(files ...File) (*Set, error) {
 
 func (p *parser) warnIfOverruled(r *Rule) {
 	for _, o := range p.rules {
-		if r.Access.IsOpen() && o.Access == Required && o.hasHost(r.Host) && len(o.Methods) == 0 &&
-			!o.Exact && o.pattern.segments.contains(r.pattern.segments) {
+		if r.Access.IsOpen() && r.yieldsTo(o) && o.hasHost(r.Host) && len(o.Methods) == 0 &&
+			o.pattern.contains(&r.pattern) {
 			p.warn(r.Name, "opens nothing, as "+o.Name+" restricts the same pages")
 		}
 	}

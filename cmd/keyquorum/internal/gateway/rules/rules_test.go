@@ -42,6 +42,8 @@ func TestPaths(t *testing.T) {
 		{"/users/:id", "/users/7 /users/7/x", "/users /users/"},
 		{"/, exact: true", "/ // /x/..", "/x"},
 		{"/a, exact: yes", "/a /a/ /A.json", "/a/b /ab"},
+		{"/a, exact: true", "/a/index.html /a/Index.php /a/index.php/x /a.php/x", "/a/indexes /a/b/index.html"},
+		{"/a.php, exact: true", "/a.php /a.php/x /A.PHP/x/y /a%2ephp/x", "/a /a.phpx/y"},
 		{"/%3Aid/%2A", "/:id/* /%3aid/%2a", "/7/* /:id/x"},
 		{"/a%24/b%2C/c", "/a$/b,/c", "/a /c"},
 		{"/my files/café", "/my%20files/caf%C3%A9 /my%20files/CAFÉ", "/my"},
@@ -123,6 +125,7 @@ func TestDoubtfulRulesGetAWarning(t *testing.T) {
 	for rule, want := range map[string]string{
 		"path: /orgs/$id":                   "write %24",
 		"path: /a/*":                        `does not cover "/a/"`,
+		"path: /a/index.html":               `does not cover "/a/"`,
 		"claims: {beta: yes}":               "is one text",
 		"claims: {role: a|b}":               "is one text",
 		"path: /admin/help, access: public": "opens nothing",
@@ -130,6 +133,22 @@ func TestDoubtfulRulesGetAWarning(t *testing.T) {
 	} {
 		if got := fmt.Sprint(parse(t, file(rule, "path: /admin")).Warnings); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %q", rule, got, want)
+		}
+	}
+}
+
+func TestAnOverruledOpenRuleGetsAWarning(t *testing.T) {
+	for other, want := range map[string]bool{
+		"path: /a/b, exact: true":              true,
+		"path: /a/b, exact: true, audience: a": true,
+		"path: /a/:id, exact: true":            true,
+		"path: /a, exact: true":                false,
+		"path: /a, audience: a":                false,
+	} {
+		set := parse(t, file("path: /a/b, exact: true, access: optional"), File{"b", file(other).Text})
+		access := decide(t, set, "/a/b").Access
+		if (len(set.Warnings) > 0) != want || (access == Required) != want {
+			t.Errorf("%s: %s, with the warnings %q", other, access, set.Warnings)
 		}
 	}
 }
