@@ -205,3 +205,9 @@ func TestWildcardsInLimitsGetAWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestARefusedDurationSaysWhy(t *testing.T) {
+	for text, want := range map[string]string{"1M": "months", "1y": "years", "30600w": "292 years", "15": "like 90s"} {
+		wants(t, new(shell).parse(new(commands), "issue", "ada", "--ttl", text), "--ttl: ", want)
+	}
+}

@@ -10,17 +10,16 @@ import (
 )
 
 var (
-	errForm    = errors.New(`must be a duration such as "900s", "15m", "1h30m" or "30d"`)
-	errMonths  = errors.New(`must have a unit of fixed length, not months or years: write "30d", or "30m" for minutes`)
-	errTooLong = errors.New("must be shorter than 292 years")
+	errForm    = errors.New("write it like 90s, 15m, 1h30m or 30d")
+	errMonths  = errors.New("months and years have no fixed length: write 30d for days, or 30m for minutes")
+	errTooLong = errors.New("it must be shorter than 292 years")
 )
 
 // term is a number and its unit, at the start of a text.
 var term = regexp.MustCompile(`^([0-9.]+) ?(\pL+) ?`)
 
 // Parse is time.ParseDuration with days of 24 hours and weeks. Units can be words, in any case, with spaces between
-// the parts: "30d", "1 day 12 hours". "M" is refused, as it can mean months. Errors are worded to follow the name of a
-// field, and do not quote the text.
+// the parts: "30d", "1 day 12 hours". "M" is refused, as it can mean months. Errors do not quote the text.
 func Parse(text string) (time.Duration, error) {
 	text = strings.TrimSpace(text)
 	if d, err := time.ParseDuration(text); err == nil {

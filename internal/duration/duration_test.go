@@ -23,7 +23,7 @@ func TestDurationsAreReadAsPeopleWriteThem(t *testing.T) {
 
 func TestAmbiguousDurationsAreRefused(t *testing.T) {
 	for want, texts := range map[string][]string{
-		"such as":   {"", "-", "30", "d", "1d12", "1,5d", "1.2.3d", "1 5m", "1d-1h", "01:30", "1e3s", "3 parsecs"},
+		"like 90s":  {"", "-", "30", "d", "1d12", "1,5d", "1.2.3d", "1 5m", "1d-1h", "01:30", "1e3s", "3 parsecs"},
 		"months":    {"1M", "1mo", "1y", "1d 2 Months"},
 		"292 years": {"106752d", "106751d24h", "30600w"},
 	} {

@@ -26,7 +26,7 @@ func ParseBool(text string) (bool, error) {
 func ParseDuration(text string) (time.Duration, error) {
 	d, err := duration.Parse(text)
 	if err != nil {
-		err = fmt.Errorf("%q is not a duration: write it like 90s, 15m, 1h30m or 30d", text)
+		err = fmt.Errorf("%q is not a duration: %w", text, err)
 	}
 	return d, err
 }
