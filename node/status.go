@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -52,7 +53,25 @@ func (c *cluster) Status(context.Context, *v1.StatusRequest) (*v1.StatusResponse
 	if err := n.Ready(); err != nil {
 		res.Ready, res.NotReadyBecause = false, err.Error()
 	}
+	if err := n.writable(); err != nil {
+		res.WritesRefusedBecause = err.Error()
+	}
+	res.Warnings = n.warnings()
 	return res, nil
+}
+
+// writable returns why the node refuses some or all writes, or nil.
+func (n *Node) writable() error {
+	return cmp.Or(
+		n.serving(),
+	)
+}
+
+// warnings returns the conditions that need attention before they cause an outage. Each says what to do.
+func (n *Node) warnings() []string {
+	return slices.Concat[[]string](
+		nil,
+	)
 }
 
 func (n *Node) clockMessage() *v1.Clock {

@@ -75,7 +75,7 @@ func (x Member_Role) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_Role.Descriptor instead.
 func (Member_Role) EnumDescriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{6, 0}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{7, 0}
 }
 
 type Settings_Mode int32
@@ -126,7 +126,7 @@ func (x Settings_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Settings_Mode.Descriptor instead.
 func (Settings_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{15, 0}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{16, 0}
 }
 
 type MasterKey_State int32
@@ -189,7 +189,7 @@ func (x MasterKey_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MasterKey_State.Descriptor instead.
 func (MasterKey_State) EnumDescriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{22, 0}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{23, 0}
 }
 
 type InitRequest struct {
@@ -358,8 +358,16 @@ type StatusResponse struct {
 	// Number of voters, if the node has just started and does not know the cluster's state yet because too few of them answer;
 	// otherwise 0.
 	AwaitedVoters uint32 `protobuf:"varint,21,opt,name=awaited_voters,json=awaitedVoters,proto3" json:"awaited_voters,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Conditions that need attention before they cause an outage. Each says what to do.
+	Warnings []string `protobuf:"bytes,22,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Why the node refuses some or all writes; empty if it accepts them. A ready node can refuse writes.
+	WritesRefusedBecause string `protobuf:"bytes,23,opt,name=writes_refused_because,json=writesRefusedBecause,proto3" json:"writes_refused_because,omitempty"`
+	// Clients and gateways that hold a lease from this node. The list is truncated if there are many.
+	LeaseHolders []*LeaseHolder `protobuf:"bytes,24,rep,name=lease_holders,json=leaseHolders,proto3" json:"lease_holders,omitempty"`
+	// Number of lease holders, including those that are not listed.
+	LeaseHoldersTotal uint32 `protobuf:"varint,25,opt,name=lease_holders_total,json=leaseHoldersTotal,proto3" json:"lease_holders_total,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -525,6 +533,98 @@ func (x *StatusResponse) GetAwaitedVoters() uint32 {
 	return 0
 }
 
+func (x *StatusResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetWritesRefusedBecause() string {
+	if x != nil {
+		return x.WritesRefusedBecause
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetLeaseHolders() []*LeaseHolder {
+	if x != nil {
+		return x.LeaseHolders
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetLeaseHoldersTotal() uint32 {
+	if x != nil {
+		return x.LeaseHoldersTotal
+	}
+	return 0
+}
+
+// LeaseHolder is a client or gateway that may verify tokens from its cache.
+type LeaseHolder struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of its API token or client certificate; empty if it has neither.
+	Credential string `protobuf:"bytes,1,opt,name=credential,proto3" json:"credential,omitempty"`
+	// Its network address, as the node sees it.
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// It has not yet acknowledged that a key has ended, so a log-out may be waiting for it.
+	AcknowledgementPending bool `protobuf:"varint,3,opt,name=acknowledgement_pending,json=acknowledgementPending,proto3" json:"acknowledgement_pending,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
+}
+
+func (x *LeaseHolder) Reset() {
+	*x = LeaseHolder{}
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaseHolder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaseHolder) ProtoMessage() {}
+
+func (x *LeaseHolder) ProtoReflect() protoreflect.Message {
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaseHolder.ProtoReflect.Descriptor instead.
+func (*LeaseHolder) Descriptor() ([]byte, []int) {
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *LeaseHolder) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *LeaseHolder) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *LeaseHolder) GetAcknowledgementPending() bool {
+	if x != nil {
+		return x.AcknowledgementPending
+	}
+	return false
+}
+
 // RoundTrip is the shortest recent time for a request to a voter and its answer.
 type RoundTrip struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -536,7 +636,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[4]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -548,7 +648,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[4]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -561,7 +661,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RoundTrip) GetNodeId() string {
@@ -596,7 +696,7 @@ type Clock struct {
 
 func (x *Clock) Reset() {
 	*x = Clock{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[5]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +708,7 @@ func (x *Clock) String() string {
 func (*Clock) ProtoMessage() {}
 
 func (x *Clock) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[5]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +721,7 @@ func (x *Clock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clock.ProtoReflect.Descriptor instead.
 func (*Clock) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Clock) GetKnown() bool {
@@ -675,7 +775,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[6]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -687,7 +787,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[6]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -700,7 +800,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Member) GetNodeId() string {
@@ -788,7 +888,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[7]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +900,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[7]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +913,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 type MembersResponse struct {
@@ -830,7 +930,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[8]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +942,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[8]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +955,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -896,7 +996,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[9]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +1008,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[9]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +1021,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -940,7 +1040,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[10]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1052,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[10]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1065,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RemoveResponse) GetNodeId() string {
@@ -985,7 +1085,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[11]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1097,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[11]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1110,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TransferLeadershipRequest) GetNode() string {
@@ -1029,7 +1129,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[12]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1141,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[12]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1154,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1072,7 +1172,7 @@ type SetTimeRequest struct {
 
 func (x *SetTimeRequest) Reset() {
 	*x = SetTimeRequest{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[13]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1184,7 @@ func (x *SetTimeRequest) String() string {
 func (*SetTimeRequest) ProtoMessage() {}
 
 func (x *SetTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[13]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1197,7 @@ func (x *SetTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTimeRequest.ProtoReflect.Descriptor instead.
 func (*SetTimeRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 type SetTimeResponse struct {
@@ -1111,7 +1211,7 @@ type SetTimeResponse struct {
 
 func (x *SetTimeResponse) Reset() {
 	*x = SetTimeResponse{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[14]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1223,7 @@ func (x *SetTimeResponse) String() string {
 func (*SetTimeResponse) ProtoMessage() {}
 
 func (x *SetTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[14]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1236,7 @@ func (x *SetTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTimeResponse.ProtoReflect.Descriptor instead.
 func (*SetTimeResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetTimeResponse) GetFrom() *timestamppb.Timestamp {
@@ -1180,7 +1280,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[15]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1292,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[15]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1305,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Settings) GetMode() Settings_Mode {
@@ -1293,7 +1393,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[16]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1405,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[16]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1418,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 type GetSettingsResponse struct {
@@ -1330,7 +1430,7 @@ type GetSettingsResponse struct {
 
 func (x *GetSettingsResponse) Reset() {
 	*x = GetSettingsResponse{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[17]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1442,7 @@ func (x *GetSettingsResponse) String() string {
 func (*GetSettingsResponse) ProtoMessage() {}
 
 func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[17]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1455,7 @@ func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsResponse.ProtoReflect.Descriptor instead.
 func (*GetSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetSettingsResponse) GetSettings() *Settings {
@@ -1374,7 +1474,7 @@ type UpdateSettingsRequest struct {
 
 func (x *UpdateSettingsRequest) Reset() {
 	*x = UpdateSettingsRequest{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[18]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1486,7 @@ func (x *UpdateSettingsRequest) String() string {
 func (*UpdateSettingsRequest) ProtoMessage() {}
 
 func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[18]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1499,7 @@ func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UpdateSettingsRequest) GetSettings() *Settings {
@@ -1418,7 +1518,7 @@ type UpdateSettingsResponse struct {
 
 func (x *UpdateSettingsResponse) Reset() {
 	*x = UpdateSettingsResponse{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[19]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1530,7 @@ func (x *UpdateSettingsResponse) String() string {
 func (*UpdateSettingsResponse) ProtoMessage() {}
 
 func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[19]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1543,7 @@ func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsResponse.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UpdateSettingsResponse) GetSettings() *Settings {
@@ -1461,7 +1561,7 @@ type KeyringStatusRequest struct {
 
 func (x *KeyringStatusRequest) Reset() {
 	*x = KeyringStatusRequest{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[20]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1473,7 +1573,7 @@ func (x *KeyringStatusRequest) String() string {
 func (*KeyringStatusRequest) ProtoMessage() {}
 
 func (x *KeyringStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[20]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1486,7 +1586,7 @@ func (x *KeyringStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyringStatusRequest.ProtoReflect.Descriptor instead.
 func (*KeyringStatusRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 type KeyringStatusResponse struct {
@@ -1504,7 +1604,7 @@ type KeyringStatusResponse struct {
 
 func (x *KeyringStatusResponse) Reset() {
 	*x = KeyringStatusResponse{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[21]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +1616,7 @@ func (x *KeyringStatusResponse) String() string {
 func (*KeyringStatusResponse) ProtoMessage() {}
 
 func (x *KeyringStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[21]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +1629,7 @@ func (x *KeyringStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyringStatusResponse.ProtoReflect.Descriptor instead.
 func (*KeyringStatusResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *KeyringStatusResponse) GetMasterKeys() []*MasterKey {
@@ -1575,7 +1675,7 @@ type MasterKey struct {
 
 func (x *MasterKey) Reset() {
 	*x = MasterKey{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[22]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1687,7 @@ func (x *MasterKey) String() string {
 func (*MasterKey) ProtoMessage() {}
 
 func (x *MasterKey) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[22]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1700,7 @@ func (x *MasterKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MasterKey.ProtoReflect.Descriptor instead.
 func (*MasterKey) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MasterKey) GetId() uint32 {
@@ -1644,7 +1744,7 @@ type KeyringMember struct {
 
 func (x *KeyringMember) Reset() {
 	*x = KeyringMember{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[23]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +1756,7 @@ func (x *KeyringMember) String() string {
 func (*KeyringMember) ProtoMessage() {}
 
 func (x *KeyringMember) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[23]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +1769,7 @@ func (x *KeyringMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyringMember.ProtoReflect.Descriptor instead.
 func (*KeyringMember) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *KeyringMember) GetNodeId() string {
@@ -1702,7 +1802,7 @@ type RetireMasterKeyRequest struct {
 
 func (x *RetireMasterKeyRequest) Reset() {
 	*x = RetireMasterKeyRequest{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[24]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1714,7 +1814,7 @@ func (x *RetireMasterKeyRequest) String() string {
 func (*RetireMasterKeyRequest) ProtoMessage() {}
 
 func (x *RetireMasterKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[24]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1727,7 +1827,7 @@ func (x *RetireMasterKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterKeyRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterKeyRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RetireMasterKeyRequest) GetMasterKey() uint32 {
@@ -1746,7 +1846,7 @@ type RetireMasterKeyResponse struct {
 
 func (x *RetireMasterKeyResponse) Reset() {
 	*x = RetireMasterKeyResponse{}
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[25]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1858,7 @@ func (x *RetireMasterKeyResponse) String() string {
 func (*RetireMasterKeyResponse) ProtoMessage() {}
 
 func (x *RetireMasterKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_cluster_proto_msgTypes[25]
+	mi := &file_keyquorum_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +1871,7 @@ func (x *RetireMasterKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterKeyResponse.ProtoReflect.Descriptor instead.
 func (*RetireMasterKeyResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_keyquorum_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RetireMasterKeyResponse) GetMasterKey() *MasterKey {
@@ -1792,7 +1892,7 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12'\n" +
 	"\x0falready_founded\x18\x02 \x01(\bR\x0ealreadyFounded\"\x0f\n" +
-	"\rStatusRequest\"\xb0\x05\n" +
+	"\rStatusRequest\"\xf2\x06\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12(\n" +
@@ -1815,7 +1915,17 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"roundTrips\x12#\n" +
 	"\rtiming_advice\x18\x11 \x01(\tR\ftimingAdvice\x12\x1c\n" +
 	"\tnewcomers\x18\x14 \x03(\tR\tnewcomers\x12%\n" +
-	"\x0eawaited_voters\x18\x15 \x01(\rR\rawaitedVoters\"S\n" +
+	"\x0eawaited_voters\x18\x15 \x01(\rR\rawaitedVoters\x12\x1a\n" +
+	"\bwarnings\x18\x16 \x03(\tR\bwarnings\x124\n" +
+	"\x16writes_refused_because\x18\x17 \x01(\tR\x14writesRefusedBecause\x12>\n" +
+	"\rlease_holders\x18\x18 \x03(\v2\x19.keyquorum.v1.LeaseHolderR\fleaseHolders\x12.\n" +
+	"\x13lease_holders_total\x18\x19 \x01(\rR\x11leaseHoldersTotal\"\x80\x01\n" +
+	"\vLeaseHolder\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x01 \x01(\tR\n" +
+	"credential\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x127\n" +
+	"\x17acknowledgement_pending\x18\x03 \x01(\bR\x16acknowledgementPending\"S\n" +
 	"\tRoundTrip\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
 	"\x04took\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04took\"\x98\x01\n" +
@@ -1951,7 +2061,7 @@ func file_keyquorum_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_keyquorum_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_keyquorum_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_keyquorum_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_keyquorum_v1_cluster_proto_goTypes = []any{
 	(Member_Role)(0),                   // 0: keyquorum.v1.Member.Role
 	(Settings_Mode)(0),                 // 1: keyquorum.v1.Settings.Mode
@@ -1960,83 +2070,85 @@ var file_keyquorum_v1_cluster_proto_goTypes = []any{
 	(*InitResponse)(nil),               // 4: keyquorum.v1.InitResponse
 	(*StatusRequest)(nil),              // 5: keyquorum.v1.StatusRequest
 	(*StatusResponse)(nil),             // 6: keyquorum.v1.StatusResponse
-	(*RoundTrip)(nil),                  // 7: keyquorum.v1.RoundTrip
-	(*Clock)(nil),                      // 8: keyquorum.v1.Clock
-	(*Member)(nil),                     // 9: keyquorum.v1.Member
-	(*MembersRequest)(nil),             // 10: keyquorum.v1.MembersRequest
-	(*MembersResponse)(nil),            // 11: keyquorum.v1.MembersResponse
-	(*RemoveRequest)(nil),              // 12: keyquorum.v1.RemoveRequest
-	(*RemoveResponse)(nil),             // 13: keyquorum.v1.RemoveResponse
-	(*TransferLeadershipRequest)(nil),  // 14: keyquorum.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 15: keyquorum.v1.TransferLeadershipResponse
-	(*SetTimeRequest)(nil),             // 16: keyquorum.v1.SetTimeRequest
-	(*SetTimeResponse)(nil),            // 17: keyquorum.v1.SetTimeResponse
-	(*Settings)(nil),                   // 18: keyquorum.v1.Settings
-	(*GetSettingsRequest)(nil),         // 19: keyquorum.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),        // 20: keyquorum.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),      // 21: keyquorum.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),     // 22: keyquorum.v1.UpdateSettingsResponse
-	(*KeyringStatusRequest)(nil),       // 23: keyquorum.v1.KeyringStatusRequest
-	(*KeyringStatusResponse)(nil),      // 24: keyquorum.v1.KeyringStatusResponse
-	(*MasterKey)(nil),                  // 25: keyquorum.v1.MasterKey
-	(*KeyringMember)(nil),              // 26: keyquorum.v1.KeyringMember
-	(*RetireMasterKeyRequest)(nil),     // 27: keyquorum.v1.RetireMasterKeyRequest
-	(*RetireMasterKeyResponse)(nil),    // 28: keyquorum.v1.RetireMasterKeyResponse
-	(*durationpb.Duration)(nil),        // 29: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
+	(*LeaseHolder)(nil),                // 7: keyquorum.v1.LeaseHolder
+	(*RoundTrip)(nil),                  // 8: keyquorum.v1.RoundTrip
+	(*Clock)(nil),                      // 9: keyquorum.v1.Clock
+	(*Member)(nil),                     // 10: keyquorum.v1.Member
+	(*MembersRequest)(nil),             // 11: keyquorum.v1.MembersRequest
+	(*MembersResponse)(nil),            // 12: keyquorum.v1.MembersResponse
+	(*RemoveRequest)(nil),              // 13: keyquorum.v1.RemoveRequest
+	(*RemoveResponse)(nil),             // 14: keyquorum.v1.RemoveResponse
+	(*TransferLeadershipRequest)(nil),  // 15: keyquorum.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 16: keyquorum.v1.TransferLeadershipResponse
+	(*SetTimeRequest)(nil),             // 17: keyquorum.v1.SetTimeRequest
+	(*SetTimeResponse)(nil),            // 18: keyquorum.v1.SetTimeResponse
+	(*Settings)(nil),                   // 19: keyquorum.v1.Settings
+	(*GetSettingsRequest)(nil),         // 20: keyquorum.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),        // 21: keyquorum.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),      // 22: keyquorum.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),     // 23: keyquorum.v1.UpdateSettingsResponse
+	(*KeyringStatusRequest)(nil),       // 24: keyquorum.v1.KeyringStatusRequest
+	(*KeyringStatusResponse)(nil),      // 25: keyquorum.v1.KeyringStatusResponse
+	(*MasterKey)(nil),                  // 26: keyquorum.v1.MasterKey
+	(*KeyringMember)(nil),              // 27: keyquorum.v1.KeyringMember
+	(*RetireMasterKeyRequest)(nil),     // 28: keyquorum.v1.RetireMasterKeyRequest
+	(*RetireMasterKeyResponse)(nil),    // 29: keyquorum.v1.RetireMasterKeyResponse
+	(*durationpb.Duration)(nil),        // 30: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),      // 31: google.protobuf.Timestamp
 }
 var file_keyquorum_v1_cluster_proto_depIdxs = []int32{
-	18, // 0: keyquorum.v1.InitRequest.settings:type_name -> keyquorum.v1.Settings
-	9,  // 1: keyquorum.v1.StatusResponse.node:type_name -> keyquorum.v1.Member
-	8,  // 2: keyquorum.v1.StatusResponse.clock:type_name -> keyquorum.v1.Clock
-	9,  // 3: keyquorum.v1.StatusResponse.members:type_name -> keyquorum.v1.Member
-	29, // 4: keyquorum.v1.StatusResponse.staleness:type_name -> google.protobuf.Duration
-	7,  // 5: keyquorum.v1.StatusResponse.round_trips:type_name -> keyquorum.v1.RoundTrip
-	29, // 6: keyquorum.v1.RoundTrip.took:type_name -> google.protobuf.Duration
-	30, // 7: keyquorum.v1.Clock.time:type_name -> google.protobuf.Timestamp
-	29, // 8: keyquorum.v1.Clock.offset:type_name -> google.protobuf.Duration
-	0,  // 9: keyquorum.v1.Member.role:type_name -> keyquorum.v1.Member.Role
-	9,  // 10: keyquorum.v1.MembersResponse.members:type_name -> keyquorum.v1.Member
-	30, // 11: keyquorum.v1.SetTimeResponse.from:type_name -> google.protobuf.Timestamp
-	30, // 12: keyquorum.v1.SetTimeResponse.to:type_name -> google.protobuf.Timestamp
-	1,  // 13: keyquorum.v1.Settings.mode:type_name -> keyquorum.v1.Settings.Mode
-	29, // 14: keyquorum.v1.Settings.forget_after:type_name -> google.protobuf.Duration
-	29, // 15: keyquorum.v1.Settings.min_ttl:type_name -> google.protobuf.Duration
-	29, // 16: keyquorum.v1.Settings.default_ttl:type_name -> google.protobuf.Duration
-	29, // 17: keyquorum.v1.Settings.max_ttl:type_name -> google.protobuf.Duration
-	29, // 18: keyquorum.v1.Settings.max_staleness:type_name -> google.protobuf.Duration
-	18, // 19: keyquorum.v1.GetSettingsResponse.settings:type_name -> keyquorum.v1.Settings
-	18, // 20: keyquorum.v1.UpdateSettingsRequest.settings:type_name -> keyquorum.v1.Settings
-	18, // 21: keyquorum.v1.UpdateSettingsResponse.settings:type_name -> keyquorum.v1.Settings
-	25, // 22: keyquorum.v1.KeyringStatusResponse.master_keys:type_name -> keyquorum.v1.MasterKey
-	26, // 23: keyquorum.v1.KeyringStatusResponse.members:type_name -> keyquorum.v1.KeyringMember
-	2,  // 24: keyquorum.v1.MasterKey.state:type_name -> keyquorum.v1.MasterKey.State
-	25, // 25: keyquorum.v1.RetireMasterKeyResponse.master_key:type_name -> keyquorum.v1.MasterKey
-	3,  // 26: keyquorum.v1.ClusterService.Init:input_type -> keyquorum.v1.InitRequest
-	5,  // 27: keyquorum.v1.ClusterService.Status:input_type -> keyquorum.v1.StatusRequest
-	10, // 28: keyquorum.v1.ClusterService.Members:input_type -> keyquorum.v1.MembersRequest
-	12, // 29: keyquorum.v1.ClusterService.Remove:input_type -> keyquorum.v1.RemoveRequest
-	14, // 30: keyquorum.v1.ClusterService.TransferLeadership:input_type -> keyquorum.v1.TransferLeadershipRequest
-	16, // 31: keyquorum.v1.ClusterService.SetTime:input_type -> keyquorum.v1.SetTimeRequest
-	19, // 32: keyquorum.v1.SettingsService.GetSettings:input_type -> keyquorum.v1.GetSettingsRequest
-	21, // 33: keyquorum.v1.SettingsService.UpdateSettings:input_type -> keyquorum.v1.UpdateSettingsRequest
-	23, // 34: keyquorum.v1.KeyringService.KeyringStatus:input_type -> keyquorum.v1.KeyringStatusRequest
-	27, // 35: keyquorum.v1.KeyringService.RetireMasterKey:input_type -> keyquorum.v1.RetireMasterKeyRequest
-	4,  // 36: keyquorum.v1.ClusterService.Init:output_type -> keyquorum.v1.InitResponse
-	6,  // 37: keyquorum.v1.ClusterService.Status:output_type -> keyquorum.v1.StatusResponse
-	11, // 38: keyquorum.v1.ClusterService.Members:output_type -> keyquorum.v1.MembersResponse
-	13, // 39: keyquorum.v1.ClusterService.Remove:output_type -> keyquorum.v1.RemoveResponse
-	15, // 40: keyquorum.v1.ClusterService.TransferLeadership:output_type -> keyquorum.v1.TransferLeadershipResponse
-	17, // 41: keyquorum.v1.ClusterService.SetTime:output_type -> keyquorum.v1.SetTimeResponse
-	20, // 42: keyquorum.v1.SettingsService.GetSettings:output_type -> keyquorum.v1.GetSettingsResponse
-	22, // 43: keyquorum.v1.SettingsService.UpdateSettings:output_type -> keyquorum.v1.UpdateSettingsResponse
-	24, // 44: keyquorum.v1.KeyringService.KeyringStatus:output_type -> keyquorum.v1.KeyringStatusResponse
-	28, // 45: keyquorum.v1.KeyringService.RetireMasterKey:output_type -> keyquorum.v1.RetireMasterKeyResponse
-	36, // [36:46] is the sub-list for method output_type
-	26, // [26:36] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	19, // 0: keyquorum.v1.InitRequest.settings:type_name -> keyquorum.v1.Settings
+	10, // 1: keyquorum.v1.StatusResponse.node:type_name -> keyquorum.v1.Member
+	9,  // 2: keyquorum.v1.StatusResponse.clock:type_name -> keyquorum.v1.Clock
+	10, // 3: keyquorum.v1.StatusResponse.members:type_name -> keyquorum.v1.Member
+	30, // 4: keyquorum.v1.StatusResponse.staleness:type_name -> google.protobuf.Duration
+	8,  // 5: keyquorum.v1.StatusResponse.round_trips:type_name -> keyquorum.v1.RoundTrip
+	7,  // 6: keyquorum.v1.StatusResponse.lease_holders:type_name -> keyquorum.v1.LeaseHolder
+	30, // 7: keyquorum.v1.RoundTrip.took:type_name -> google.protobuf.Duration
+	31, // 8: keyquorum.v1.Clock.time:type_name -> google.protobuf.Timestamp
+	30, // 9: keyquorum.v1.Clock.offset:type_name -> google.protobuf.Duration
+	0,  // 10: keyquorum.v1.Member.role:type_name -> keyquorum.v1.Member.Role
+	10, // 11: keyquorum.v1.MembersResponse.members:type_name -> keyquorum.v1.Member
+	31, // 12: keyquorum.v1.SetTimeResponse.from:type_name -> google.protobuf.Timestamp
+	31, // 13: keyquorum.v1.SetTimeResponse.to:type_name -> google.protobuf.Timestamp
+	1,  // 14: keyquorum.v1.Settings.mode:type_name -> keyquorum.v1.Settings.Mode
+	30, // 15: keyquorum.v1.Settings.forget_after:type_name -> google.protobuf.Duration
+	30, // 16: keyquorum.v1.Settings.min_ttl:type_name -> google.protobuf.Duration
+	30, // 17: keyquorum.v1.Settings.default_ttl:type_name -> google.protobuf.Duration
+	30, // 18: keyquorum.v1.Settings.max_ttl:type_name -> google.protobuf.Duration
+	30, // 19: keyquorum.v1.Settings.max_staleness:type_name -> google.protobuf.Duration
+	19, // 20: keyquorum.v1.GetSettingsResponse.settings:type_name -> keyquorum.v1.Settings
+	19, // 21: keyquorum.v1.UpdateSettingsRequest.settings:type_name -> keyquorum.v1.Settings
+	19, // 22: keyquorum.v1.UpdateSettingsResponse.settings:type_name -> keyquorum.v1.Settings
+	26, // 23: keyquorum.v1.KeyringStatusResponse.master_keys:type_name -> keyquorum.v1.MasterKey
+	27, // 24: keyquorum.v1.KeyringStatusResponse.members:type_name -> keyquorum.v1.KeyringMember
+	2,  // 25: keyquorum.v1.MasterKey.state:type_name -> keyquorum.v1.MasterKey.State
+	26, // 26: keyquorum.v1.RetireMasterKeyResponse.master_key:type_name -> keyquorum.v1.MasterKey
+	3,  // 27: keyquorum.v1.ClusterService.Init:input_type -> keyquorum.v1.InitRequest
+	5,  // 28: keyquorum.v1.ClusterService.Status:input_type -> keyquorum.v1.StatusRequest
+	11, // 29: keyquorum.v1.ClusterService.Members:input_type -> keyquorum.v1.MembersRequest
+	13, // 30: keyquorum.v1.ClusterService.Remove:input_type -> keyquorum.v1.RemoveRequest
+	15, // 31: keyquorum.v1.ClusterService.TransferLeadership:input_type -> keyquorum.v1.TransferLeadershipRequest
+	17, // 32: keyquorum.v1.ClusterService.SetTime:input_type -> keyquorum.v1.SetTimeRequest
+	20, // 33: keyquorum.v1.SettingsService.GetSettings:input_type -> keyquorum.v1.GetSettingsRequest
+	22, // 34: keyquorum.v1.SettingsService.UpdateSettings:input_type -> keyquorum.v1.UpdateSettingsRequest
+	24, // 35: keyquorum.v1.KeyringService.KeyringStatus:input_type -> keyquorum.v1.KeyringStatusRequest
+	28, // 36: keyquorum.v1.KeyringService.RetireMasterKey:input_type -> keyquorum.v1.RetireMasterKeyRequest
+	4,  // 37: keyquorum.v1.ClusterService.Init:output_type -> keyquorum.v1.InitResponse
+	6,  // 38: keyquorum.v1.ClusterService.Status:output_type -> keyquorum.v1.StatusResponse
+	12, // 39: keyquorum.v1.ClusterService.Members:output_type -> keyquorum.v1.MembersResponse
+	14, // 40: keyquorum.v1.ClusterService.Remove:output_type -> keyquorum.v1.RemoveResponse
+	16, // 41: keyquorum.v1.ClusterService.TransferLeadership:output_type -> keyquorum.v1.TransferLeadershipResponse
+	18, // 42: keyquorum.v1.ClusterService.SetTime:output_type -> keyquorum.v1.SetTimeResponse
+	21, // 43: keyquorum.v1.SettingsService.GetSettings:output_type -> keyquorum.v1.GetSettingsResponse
+	23, // 44: keyquorum.v1.SettingsService.UpdateSettings:output_type -> keyquorum.v1.UpdateSettingsResponse
+	25, // 45: keyquorum.v1.KeyringService.KeyringStatus:output_type -> keyquorum.v1.KeyringStatusResponse
+	29, // 46: keyquorum.v1.KeyringService.RetireMasterKey:output_type -> keyquorum.v1.RetireMasterKeyResponse
+	37, // [37:47] is the sub-list for method output_type
+	27, // [27:37] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_keyquorum_v1_cluster_proto_init() }
@@ -2044,14 +2156,14 @@ func file_keyquorum_v1_cluster_proto_init() {
 	if File_keyquorum_v1_cluster_proto != nil {
 		return
 	}
-	file_keyquorum_v1_cluster_proto_msgTypes[15].OneofWrappers = []any{}
+	file_keyquorum_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keyquorum_v1_cluster_proto_rawDesc), len(file_keyquorum_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
