@@ -68,7 +68,7 @@ var procedures = map[string]procedure{
 
 	keyquorumv1connect.AuditServiceHeadProcedure: {reads, auditor, nil},
 
-	keyquorumv1connect.AccessServiceCreateAPITokenProcedure: {writes, operator, checked(checkCreateAPIToken)},
+	keyquorumv1connect.AccessServiceCreateAPITokenProcedure: {revocations, operator, checked(checkCreateAPIToken)},
 	keyquorumv1connect.AccessServiceListAPITokensProcedure:  {bulk, operator, nil},
 	keyquorumv1connect.AccessServiceRevokeAPITokenProcedure: {revocations, operator, checked(checkRevokeAPIToken)},
 

@@ -64,7 +64,7 @@ func (c *Client) RetireMasterKey(ctx context.Context, req *v1.RetireMasterKeyReq
 // CreateAPIToken makes an API token, which identifies callers without a certificate. Only this answer has the token. The client does
 // not send the request again. After ErrOutcomeUnknown there may be a token that nobody has; ListAPITokens shows it.
 func (c *Client) CreateAPIToken(ctx context.Context, req *v1.CreateAPITokenRequest) (*v1.CreateAPITokenResponse, error) {
-	return call(ctx, c, operation{"CreateAPIToken", onceSent, write}, req, (*node).CreateAPIToken)
+	return call(ctx, c, operation{"CreateAPIToken", onceSent, revocation}, req, (*node).CreateAPIToken)
 }
 
 // ListAPITokens returns the API tokens without their secrets, as the node that answers has them.

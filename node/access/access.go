@@ -27,7 +27,7 @@ type Service struct {
 	Age func(*fsm.State) (time.Duration, bool)
 	// Propose commits a command.
 	Propose func(context.Context, fsm.Command) (fsm.Result, error)
-	// Settle waits until all nodes have applied a revocation, or are too old to accept API tokens.
+	// Settle waits until all nodes have applied a change, or are too old to accept API tokens.
 	Settle func(context.Context, fsm.Result) (applied, expired int, err error)
 	// Now returns the cluster's time, or why it is not known.
 	Now func() (time.Time, error)
@@ -112,6 +112,7 @@ func (s *Service) CreateAPIToken(ctx context.Context, req *v1.CreateAPITokenRequ
 	return rpc.AtLeader(ctx, s.Leader, req, s.create)
 }
 
+// create returns when every node knows the token or is stale, so that none rejects it as unknown.
 func (s *Service) create(ctx context.Context, req *v1.CreateAPITokenRequest) (*v1.CreateAPITokenResponse, error) {
 	var expires time.Time
 	if req.GetTtl() != nil {
@@ -123,8 +124,15 @@ func (s *Service) create(ctx context.Context, req *v1.CreateAPITokenRequest) (*v
 	}
 	kept, text := New(req.GetName(), rpc.TokenRoles(req.GetRoles()), expires)
 	kept.Limits = rpc.TokenLimits(req.GetLimits())
-	if _, err := s.propose(ctx, fsm.PutAPIToken{Token: kept}); err != nil {
+	put, err := s.propose(ctx, fsm.PutAPIToken{Token: kept})
+	if err != nil {
 		return nil, err
+	}
+	if put.Position != 0 { // the entry was applied
+		put.Verifiers = s.State().View().Verifiers()
+		if _, _, err := s.Settle(ctx, put); err != nil {
+			return nil, fmt.Errorf("create API token %s: %w", kept.ID, err)
+		}
 	}
 	res := &v1.CreateAPITokenResponse{Token: text, Id: kept.ID}
 	if !expires.IsZero() {

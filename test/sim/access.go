@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/access"
 	"github.com/keyquorum/keyquorum/rpc"
@@ -37,6 +38,7 @@ func (w *World) useAPIToken(r *rand.Rand) {
 	if err != nil {
 		return
 	}
+	w.checkCreated(ctx, made.GetToken())
 	holder := rpc.WithOrigin(ctx, fsm.Origin{Actor: fsm.APITokenActor(made.GetId()), Source: "127.0.0.1", Node: "sim"})
 	if _, err := createAPIToken(holder, random()); isUnauthenticated(err) {
 		w.violation("P9: an API token was refused before it was revoked: %v", err)
@@ -54,6 +56,15 @@ func (w *World) useAPIToken(r *rand.Rand) {
 		w.checkRevoked(holder, made.GetToken(), random())
 	}
 	late.Wait()
+}
+
+// checkCreated checks that each node accepts a new API token, or says that it cannot tell.
+func (w *World) checkCreated(ctx context.Context, token string) {
+	for _, m := range w.members {
+		if _, process, err := bearerAt(ctx, m, token); errors.Is(err, fault.ErrUnauthenticated) {
+			w.violation("%s rejects an API token after its creation has returned: %v", process, err)
+		}
+	}
 }
 
 // checkRevoked has all nodes asked whether they accept a revoked API token, and one of them to write something for it.
