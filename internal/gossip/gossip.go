@@ -102,7 +102,7 @@ func (g *Gossip) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	conf := g.listConfig(advertise)
+	conf := g.listConfig(g.avoidLoopback(ctx, system{}, advertise))
 	if g.tune != nil {
 		g.tune(conf)
 	}
