@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -57,6 +59,25 @@ func (n *Node) serving() error {
 		return fault.ErrShuttingDown
 	}
 	return n.reading()
+}
+
+// leaderWritable returns why this node cannot forward writes to the leader or, if it leads, cannot carry them out.
+func (n *Node) leaderWritable() error {
+	switch leader := n.raft.LeaderID(); {
+	case leader == "":
+		return fault.ErrNoLeader
+	case leader != n.cfg.ID && n.reach.Silent(leader):
+		return errors.New("the leader does not respond at its request port: check the firewall and the certificates")
+	case leader != n.cfg.ID:
+		return nil
+	}
+	if advice := n.logTime.Advice(); advice != "" {
+		return errors.New(advice)
+	}
+	if _, err := n.logTime.Now(); err != nil {
+		return cmp.Or(n.reach.CheckOutbound(), fmt.Errorf("%w: check the voters' clocks", err))
+	}
+	return cmp.Or(n.trail.Failing(), n.keyring.Keyring.Missing())
 }
 
 // reading returns an error if the node must not answer from its state. It may answer while it shuts down, and without a leader.

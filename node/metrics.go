@@ -29,7 +29,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return factory.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
-	return &metrics{
+	m := &metrics{
 		batches: factory.NewHistogram(prometheus.HistogramOpts{
 			Name: "keyquorum_group_commit_commands", Help: "Commands in each log entry that this node proposed.",
 			Buckets: prometheus.ExponentialBuckets(1, 2, 10),
@@ -52,6 +52,12 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 		surplus:         counter("keyquorum_sessions_surplus_total", "Sessions that this node ended as the leader because their user had too many."),
 		rewrapped:       counter("keyquorum_keys_rewrapped_total", "Keys that this node re-sealed as the leader under the primary master key."),
 	}
+	// A series that first appears with the value 1 has no rate, so an alert would miss the first event.
+	m.rounds.WithLabelValues("fresh")
+	m.rounds.WithLabelValues("failed")
+	m.settled.WithLabelValues("applied")
+	m.settled.WithLabelValues("expired")
+	return m
 }
 
 // watchMetrics registers the metrics whose values are read at each scrape.
@@ -98,11 +104,31 @@ func (n *Node) watchMetrics() {
 	} {
 		factory.NewCounterFunc(prometheus.CounterOpts{Name: counter.name, Help: counter.help}, func() float64 { return float64(counter.value(n.trail.Health())) })
 	}
+	n.watchStatus(factory)
 	if n.cfg.Certs != nil {
 		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: "keyquorum_certificate_days_left", Help: "Days until the first certificate of this node or its CAs expires."}, n.daysLeft)
 	}
 	n.perVoter("keyquorum_clock_offset_seconds", "How far a voter's wall clock is ahead of the cluster's time, as measured by this node.", n.clock.Offsets)
 	n.perVoter("keyquorum_round_trip_seconds", "Shortest recent round-trip time to a voter, as measured by this node.", n.clock.RoundTrips)
+}
+
+// watchStatus registers the metrics for the refusals and warnings that Status reports.
+func (n *Node) watchStatus(factory promauto.Factory) {
+	gauge := func(name, help string, value func() float64) {
+		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
+	}
+	gauge("keyquorum_writes_refused", "1 while this node refuses some or all writes.",
+		func() float64 { return boolValue(n.writable() != nil) })
+	gauge("keyquorum_warnings", "Warnings in this node's status.",
+		func() float64 { return float64(len(n.warnings())) })
+	gauge("keyquorum_certificates_expiring", "Certificates of this node, its CAs and its clients that expire soon.",
+		func() float64 { return float64(len(n.certificateWarnings())) })
+	gauge("keyquorum_api_tokens_expiring", "API tokens that expire soon.",
+		func() float64 { return float64(len(n.apiTokenWarnings())) })
+	gauge("keyquorum_certificate_expiry_timestamp_seconds",
+		"When the first certificate of this node or its CAs expires; +Inf without TLS.", n.nextCertificateExpiry)
+	gauge("keyquorum_api_token_expiry_timestamp_seconds",
+		"When the next API token expires; +Inf if none does.", n.nextAPITokenExpiry)
 }
 
 // daysLeft returns the number of days until the first certificate expires, negative after that.

@@ -39,6 +39,7 @@ func (c *cluster) Status(context.Context, *v1.StatusRequest) (*v1.StatusResponse
 		Members:       c.Messages(view),
 		Newcomers:     c.Newcomers(view),
 		AwaitedVoters: uint32(c.AwaitedVoters()),
+		WantedVoters:  uint32(view.Settings().WantedVoters),
 		Ready:         true,
 		Timing:        n.cfg.Timing.Name(),
 		TimingAdvice:  n.timing.Advice(),
@@ -64,13 +65,17 @@ func (c *cluster) Status(context.Context, *v1.StatusRequest) (*v1.StatusResponse
 func (n *Node) writable() error {
 	return cmp.Or(
 		n.serving(),
+		n.certificateExpired(),
+		n.leaderWritable(),
+		n.fresh(),
 	)
 }
 
 // warnings returns the conditions that need attention before they cause an outage. Each says what to do.
 func (n *Node) warnings() []string {
-	return slices.Concat[[]string](
-		nil,
+	return slices.Concat(
+		abridged(n.certificateWarnings(), "certificates"),
+		abridged(n.apiTokenWarnings(), "API tokens"),
 	)
 }
 

@@ -46,7 +46,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	}
 	// These are there from the start, at zero.
 	for _, p := range append(slices.Collect(maps.Keys(methods)), forwarded) {
-		m.requests.WithLabelValues(p, "ok")
+		for _, code := range []string{"ok", "unavailable", "unknown", "internal", "resource_exhausted"} {
+			m.requests.WithLabelValues(p, code)
+		}
 		m.duration.WithLabelValues(p)
 	}
 	for _, reason := range v1.VerifyResponse_Reason_name {

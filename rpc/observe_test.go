@@ -260,6 +260,7 @@ func TestMetrics(t *testing.T) {
 		`keyquorum_rpc_requests_total{code="resource_exhausted",procedure="` + issue + `"} 1`,
 		`keyquorum_rpc_requests_total{code="unavailable",procedure="` + issue + `"} 1`,
 		`keyquorum_rpc_requests_total{code="ok",procedure="` + rotate + `"} 0`,
+		`keyquorum_rpc_requests_total{code="unavailable",procedure="` + rotate + `"} 0`,
 		`keyquorum_verdicts_total{reason="EXPIRED"} 1`,
 		`keyquorum_verdicts_total{reason="NONE"} 1`,
 		`keyquorum_verdicts_total{reason="MALFORMED"} 3`,

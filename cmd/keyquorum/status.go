@@ -33,14 +33,19 @@ func (c *statusCommand) Run(ctx context.Context, s *cli.Session) error {
 		rows = requestStatuses(ctx, &c.Cluster, res)
 	}
 	verdict, state := judge(res, rows)
-	err = s.Answer(first, nil, func(out *cli.Printer) {
+	all := clusterWide(first, rows)
+	err = s.Answer(all, nil, func(out *cli.Printer) {
 		out.Paragraph("%s", verdict)
+		for _, warning := range all.GetWarnings() {
+			out.Paragraph("WARNING: %s", warning)
+		}
 		if res != first {
 			out.Paragraph("%s was asked first, and is not ready: %s", first.GetNode().GetName(), first.GetNotReadyBecause())
 		}
 		out.Printf("\n")
 		printStatus(out, res)
 		printMembers(out, res, rows)
+		printLeaseHolders(out, rows)
 	})
 	return cmp.Or(err, state)
 }
@@ -148,6 +153,8 @@ func printMembers(out *cli.Printer, asked *v1.StatusResponse, rows []row) {
 			out.Paragraph("%s does not answer at %s", r.name(), r.member.GetRpcAddress())
 		} else if because := r.view.GetNotReadyBecause(); because != "" {
 			out.Paragraph("%s is not ready: %s", r.name(), because)
+		} else if because := r.view.GetWritesRefusedBecause(); because != "" {
+			out.Paragraph("%s refuses writes: %s", r.name(), because)
 		}
 	}
 	var addresses, versions []string

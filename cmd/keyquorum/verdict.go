@@ -20,6 +20,7 @@ func judge(asked *v1.StatusResponse, rows []row) (text string, err error) {
 	t := tallyOf(rows)
 	need := t.voters/2 + 1
 	spare := t.voters - len(t.silent) - need
+	single := t.voters == 1 && asked.GetWantedVoters() == 1
 	switch {
 	case spare < 0 && !t.led:
 		up := t.voters - len(t.silent)
@@ -35,14 +36,22 @@ func judge(asked *v1.StatusResponse, rows []row) (text string, err error) {
 		return "NO TOKEN IS ISSUED: " + asked.GetClock().GetAdvice(), cli.ErrNo
 	case !t.timed:
 		return "NO TOKEN IS ISSUED: the clocks of the voters differ too much: compare them with one that you trust, and set them", cli.ErrNo
-	case t.voters == 1:
+	case t.leader.view.GetWritesRefusedBecause() != "":
+		return "WRITES ARE REFUSED by " + t.leader.name() + ": " + t.leader.view.GetWritesRefusedBecause(), cli.ErrNo
+	case t.leader.view.GetReady() && !t.leader.view.GetClock().GetKnown(): // an older release
+		return "NO TOKEN IS ISSUED: the leader does not know the time: check the clocks and request ports", cli.ErrNo
+	case t.voters == 1 && !single:
 		return "only one node votes, and without it the cluster is lost: " + remedy(asked, t), cli.ErrNo
-	case spare == 0:
+	case spare == 0 && !single:
 		return "one more loss stops writes: " + remedy(asked, t), cli.ErrNo
 	case len(t.silent) > 0:
 		return fmt.Sprintf("%d more %s stop writes: bring back %s", spare+1, plural(spare+1, "loss", "losses"), both(t.silent)), cli.ErrNo
 	case len(t.unready) > 0:
 		return both(t.unready) + plural(len(t.unready), " needs", " need") + " attention: see below", cli.ErrNo
+	case len(refusalsOf(rows)) > 0: // a member that is still joining
+		return "WRITES ARE REFUSED by " + refusalsOf(rows)[0], cli.ErrNo
+	case single:
+		return "healthy: one voter, as wanted-voters=1 asks; the cluster does not survive its loss", nil
 	}
 	return fmt.Sprintf("healthy: writes survive the loss of any %d of the %d voters", spare, t.voters), nil
 }
@@ -52,9 +61,11 @@ type tally struct {
 	voters int
 	// led reports whether a member knows a leader.
 	led bool
+	// leader is the member that says that it leads, in the highest term; the zero value if none does.
+	leader row
 	// timed reports whether a member knows the time, which it does if the clocks of a majority agree.
 	timed bool
-	// silent voters do not answer, or have no leader while others have one. Unready members answer, but do not serve.
+	// silent voters do not answer, or have no leader while others have one. Unready members answer, but refuse requests.
 	silent, unready []string
 	// joining members do not vote yet. Standbys vote only when they are needed.
 	joining, standbys []string
@@ -64,6 +75,9 @@ func tallyOf(rows []row) (t tally) {
 	for _, r := range rows {
 		t.led = t.led || r.view.GetLeaderId() != ""
 		t.timed = t.timed || r.view.GetClock().GetKnown()
+		if r.view.GetLeaderId() == r.member.GetNodeId() && r.view.GetTerm() >= t.leader.view.GetTerm() {
+			t.leader = r
+		}
 	}
 	for _, r := range rows {
 		voter := r.member.GetRole() == v1.Member_VOTER
@@ -75,7 +89,7 @@ func tallyOf(rows []row) (t tally) {
 			t.silent = append(t.silent, r.name())
 		case r.member.GetJoining():
 			t.joining = append(t.joining, r.name())
-		case !r.view.GetReady():
+		case !r.view.GetReady() || r.view.GetWritesRefusedBecause() != "":
 			t.unready = append(t.unready, r.name())
 		case !voter && !r.member.GetReplica():
 			t.standbys = append(t.standbys, r.name())

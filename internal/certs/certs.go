@@ -61,6 +61,7 @@ type Source struct {
 
 	current atomic.Pointer[material]
 	fault   atomic.Pointer[error] // what was wrong with the files when they were last read; of nil for nothing
+	clients clients
 
 	mu     sync.Mutex // held while the files are read
 	readAt time.Time

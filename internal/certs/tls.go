@@ -64,7 +64,10 @@ func (s *Source) verifyCaller(chain []*x509.Certificate, who Callers) error {
 	if who == NodesOnly {
 		return checkNode(chain[0])
 	}
-	_, err := identity.OfCertificate(chain[0])
+	id, err := identity.OfCertificate(chain[0])
+	if err == nil && !id.Has(identity.Node) { // nodes report their own
+		s.clients.note(id.Name, validityOf(chain[0]))
+	}
 	return err
 }
 

@@ -83,6 +83,9 @@ func OpenStore(path string, o StoreOptions) (*Store, error) {
 		Help:    "How long a durable write to the Raft store took, its fsync included, by operation.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18), // 0.1 ms to 13 s
 	}, []string{"operation"})}
+	for _, op := range []operation{opAppend, opDelete, opSet} {
+		c.took.WithLabelValues(string(op)) // present from the start
+	}
 	if err := c.open(); err != nil {
 		return nil, fmt.Errorf("the Raft store: %w", err)
 	}

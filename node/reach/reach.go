@@ -136,6 +136,15 @@ func (r *Reach) CheckOutbound() error {
 	return nil
 }
 
+// Silent reports whether a voter has not responded at its request port for longer than Timeout.
+func (r *Reach) Silent(id string) bool {
+	now := r.cfg.Mono()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c, known := r.ways[requests][id]
+	return known && now-c.at > Timeout
+}
+
 // majority returns how many voters, this node included, were heard lately in one way, and how many there are. ok is set if the
 // first is a majority, or this node does not vote.
 func (r *Reach) majority(w way) (n, of int, ok bool) {

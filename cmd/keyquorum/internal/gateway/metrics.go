@@ -35,7 +35,7 @@ func newMetrics(clients *clients) *metrics {
 		func(s client.Stats) uint64 { return s.Hits })
 	total("keyquorum_gateway_misses_total", "Valid tokens that a node verified.",
 		func(s client.Stats) uint64 { return s.Misses })
-	return &metrics{
+	m := &metrics{
 		handler: promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}),
 		requests: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "keyquorum_gateway_requests_total", Help: "Requests, by endpoint and status.",
@@ -45,6 +45,10 @@ func newMetrics(clients *clients) *metrics {
 			Name: "keyquorum_gateway_rules_stale", Help: "1 if the last change of the rule files was refused.",
 		}),
 	}
+	for _, status := range []string{"200", "401", "403", "503"} {
+		m.requests.WithLabelValues("/auth", status) // present from the start
+	}
+	return m
 }
 
 func (m *metrics) count(endpoint string, status int) {

@@ -366,8 +366,10 @@ type StatusResponse struct {
 	LeaseHolders []*LeaseHolder `protobuf:"bytes,24,rep,name=lease_holders,json=leaseHolders,proto3" json:"lease_holders,omitempty"`
 	// Number of lease holders, including those that are not listed.
 	LeaseHoldersTotal uint32 `protobuf:"varint,25,opt,name=lease_holders_total,json=leaseHoldersTotal,proto3" json:"lease_holders_total,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The setting wanted-voters.
+	WantedVoters  uint32 `protobuf:"varint,26,opt,name=wanted_voters,json=wantedVoters,proto3" json:"wanted_voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -557,6 +559,13 @@ func (x *StatusResponse) GetLeaseHolders() []*LeaseHolder {
 func (x *StatusResponse) GetLeaseHoldersTotal() uint32 {
 	if x != nil {
 		return x.LeaseHoldersTotal
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetWantedVoters() uint32 {
+	if x != nil {
+		return x.WantedVoters
 	}
 	return 0
 }
@@ -1892,7 +1901,7 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12'\n" +
 	"\x0falready_founded\x18\x02 \x01(\bR\x0ealreadyFounded\"\x0f\n" +
-	"\rStatusRequest\"\xf2\x06\n" +
+	"\rStatusRequest\"\x97\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12(\n" +
@@ -1919,7 +1928,8 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\bwarnings\x18\x16 \x03(\tR\bwarnings\x124\n" +
 	"\x16writes_refused_because\x18\x17 \x01(\tR\x14writesRefusedBecause\x12>\n" +
 	"\rlease_holders\x18\x18 \x03(\v2\x19.keyquorum.v1.LeaseHolderR\fleaseHolders\x12.\n" +
-	"\x13lease_holders_total\x18\x19 \x01(\rR\x11leaseHoldersTotal\"\x80\x01\n" +
+	"\x13lease_holders_total\x18\x19 \x01(\rR\x11leaseHoldersTotal\x12#\n" +
+	"\rwanted_voters\x18\x1a \x01(\rR\fwantedVoters\"\x80\x01\n" +
 	"\vLeaseHolder\x12\x1e\n" +
 	"\n" +
 	"credential\x18\x01 \x01(\tR\n" +

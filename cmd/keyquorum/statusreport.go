@@ -1,0 +1,78 @@
+package main
+
+import (
+	"cmp"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// warningsOf returns each warning once, with the members that report it.
+func warningsOf(rows []row) []string {
+	return attributed(rows, (*v1.StatusResponse).GetWarnings)
+}
+
+// refusalsOf returns each reason for refusing writes once, with the members that report it.
+func refusalsOf(rows []row) []string {
+	return attributed(rows, func(res *v1.StatusResponse) []string { return []string{res.GetWritesRefusedBecause()} })
+}
+
+// attributed returns the members' distinct messages in the form "n1 and n2: message".
+func attributed(rows []row, messagesOf func(*v1.StatusResponse) []string) (messages []string) {
+	names := make(map[string][]string)
+	for _, r := range rows {
+		for _, message := range messagesOf(r.view) {
+			if message != "" && names[message] == nil {
+				messages = append(messages, message)
+			}
+			names[message] = append(names[message], r.name())
+		}
+	}
+	for i, message := range messages {
+		messages[i] = both(names[message]) + ": " + message
+	}
+	return messages
+}
+
+// clusterWide returns the asked node's status with the warnings, refusals and lease holders of all members.
+func clusterWide(asked *v1.StatusResponse, rows []row) *v1.StatusResponse {
+	if len(rows) == 0 {
+		return asked
+	}
+	all := proto.CloneOf(asked)
+	all.Warnings = warningsOf(rows)
+	all.WritesRefusedBecause = cmp.Or(strings.Join(refusalsOf(rows), "; "), asked.GetWritesRefusedBecause())
+	all.LeaseHolders, all.LeaseHoldersTotal = nil, 0
+	for _, r := range rows {
+		all.LeaseHolders = append(all.LeaseHolders, r.view.GetLeaseHolders()...)
+		all.LeaseHoldersTotal += r.view.GetLeaseHoldersTotal()
+	}
+	return all
+}
+
+// maxHoldersShown limits the table's lease holders per member. Members list those with a pending acknowledgement first.
+const maxHoldersShown = 20
+
+func printLeaseHolders(out *cli.Printer, rows []row) {
+	var lines [][]string
+	total := 0
+	for _, r := range rows {
+		holders := r.view.GetLeaseHolders()
+		total += int(r.view.GetLeaseHoldersTotal())
+		for _, h := range holders[:min(len(holders), maxHoldersShown)] {
+			pending := yesNo(h.GetAcknowledgementPending())
+			lines = append(lines, []string{h.GetCredential(), h.GetAddress(), shortened(r.name()), pending})
+		}
+	}
+	if len(lines) == 0 {
+		return
+	}
+	out.Printf("\n")
+	out.Table([]string{"LEASE HOLDER", "ADDRESS", "NODE", "ACK PENDING"}, lines)
+	if more := total - len(lines); more > 0 {
+		out.Printf("and %d more\n", more)
+	}
+}
