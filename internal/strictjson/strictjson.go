@@ -28,6 +28,8 @@ type Scanner struct {
 	// What Failure returns.
 	path, reason string
 	failedAt     int
+
+	entries, maxEntries int
 }
 
 // New returns a Scanner for text. Objects and arrays may be nested up to maxDepth.
@@ -59,6 +61,9 @@ func (s *Scanner) Failure() (path, reason string) {
 	line, column := strings.Count(before, "\n")+1, len(before)-strings.LastIndexByte(before, '\n')
 	return s.path, fmt.Sprintf("%s (line %d, column %d)", reason, line, column)
 }
+
+// LimitEntries limits the entries of all objects and arrays together; 0 for no limit.
+func (s *Scanner) LimitEntries(most int) { s.maxEntries = most }
 
 // Peek returns the next byte, 0 at the end.
 func (s *Scanner) Peek() byte {
@@ -135,11 +140,17 @@ func (s *Scanner) distinct(names []string) bool {
 }
 
 // Array reads an array. It calls element for each value, which has to read it.
-func (s *Scanner) Array(element func() bool) bool {
+func (s *Scanner) Array(element func() bool) bool { return s.ArrayUpTo(0, element) }
+
+// ArrayUpTo is Array with a limit on the elements; 0 for none.
+func (s *Scanner) ArrayUpTo(most int, element func() bool) bool {
 	if s.Peek() != '[' {
 		return s.fail(s.pos, "must be a list")
 	}
 	return s.elements(']', func(i int) bool {
+		if most > 0 && i == most {
+			return s.fail(s.pos, "has more than "+strconv.Itoa(most)+" entries: send fewer")
+		}
 		ok := element()
 		if !ok {
 			s.path = Element(i, s.path)
@@ -157,6 +168,9 @@ func (s *Scanner) elements(end byte, element func(i int) bool) bool {
 	s.pos++
 	if s.Peek() != end {
 		for i := 0; ; i++ {
+			if s.entries++; s.maxEntries > 0 && s.entries > s.maxEntries {
+				return s.fail(s.pos, "the JSON has more than "+strconv.Itoa(s.maxEntries)+" entries: send fewer")
+			}
 			if !element(i) {
 				return false
 			}

@@ -23,13 +23,23 @@ const MaxDepth = 64
 
 // Unmarshal reads data into m, which it clears first. If data is not valid, the error is a *fault.InvalidError, which names the
 // field and the position and quotes no value: those can be tokens. What m has then is of no use.
-func Unmarshal(data []byte, m proto.Message) error {
+func Unmarshal(data []byte, m proto.Message) error { return Limits{}.Unmarshal(data, m) }
+
+// Limits bound the memory that a decoded message takes. Zero means no limit.
+type Limits struct {
+	// List limits the entries of each repeated field, and Total those of all lists and objects together.
+	List, Total int
+}
+
+// Unmarshal is like the function Unmarshal, but fails at the first entry beyond a limit.
+func (l Limits) Unmarshal(data []byte, m proto.Message) error {
 	proto.Reset(m)
 	data, err := plainfile.Text(data)
 	if err != nil {
 		return fault.Invalid("", err.Error())
 	}
-	d := decoder{strictjson.New(string(data), MaxDepth)}
+	d := decoder{strictjson.New(string(data), MaxDepth), l.List}
+	d.LimitEntries(l.Total)
 	if d.Peek() != '{' {
 		return fault.Invalid("", "the body must be a JSON object: send at least {} (line 1, column 1)")
 	}
@@ -40,7 +50,10 @@ func Unmarshal(data []byte, m proto.Message) error {
 }
 
 // decoder puts what the scanner reads into messages. It leaves times and scalars to protojson, one at a time.
-type decoder struct{ strictjson.Scanner }
+type decoder struct {
+	strictjson.Scanner
+	maxList int
+}
 
 func (d *decoder) message(m protoreflect.Message) (ok bool) {
 	switch known := m.Interface().(type) {
@@ -88,7 +101,7 @@ func (d *decoder) field(m protoreflect.Message, fd protoreflect.FieldDescriptor)
 	}
 	if fd.IsList() {
 		list := m.Mutable(fd).List()
-		return d.Array(func() bool {
+		return d.ArrayUpTo(d.maxList, func() bool {
 			v, ok := d.value(list.NewElement(), fd)
 			if ok {
 				list.Append(v)
