@@ -35,6 +35,7 @@ type ProposerConfig struct {
 	// for the other.
 	MaxInFlight int
 	// Queue limits the commands that wait for an entry; 8192 if zero. Beyond it Propose returns fault.ErrOverloaded.
+	// Revocations and ticks have a separate queue of the same size.
 	Queue int
 	// Observe is called with the number of commands in each entry; nil for no call.
 	Observe func(commands int)
@@ -59,7 +60,9 @@ func (c ProposerConfig) withDefaults() ProposerConfig {
 type Proposer struct {
 	cfg   ProposerConfig
 	queue chan *request
-	slots chan struct{}
+	// urgent is the queue of commands that must not wait behind a backlog of others.
+	urgent chan *request
+	slots  chan struct{}
 
 	mu      sync.Mutex
 	closed  bool
@@ -82,9 +85,10 @@ type outcome struct {
 func NewProposer(cfg ProposerConfig) *Proposer {
 	cfg = cfg.withDefaults()
 	return &Proposer{
-		cfg:   cfg,
-		queue: make(chan *request, cfg.Queue),
-		slots: make(chan struct{}, cfg.MaxInFlight),
+		cfg:    cfg,
+		queue:  make(chan *request, cfg.Queue),
+		urgent: make(chan *request, cfg.Queue),
+		slots:  make(chan struct{}, cfg.MaxInFlight),
 	}
 }
 
@@ -125,11 +129,16 @@ func (p *Proposer) enqueue(r *request) error {
 	if p.closed {
 		return fault.ErrShuttingDown
 	}
+	queue := p.queue
+	switch r.cmd.Op.(type) {
+	case fsm.Revoke, fsm.RevokeEverybody, fsm.RevokeAPIToken, fsm.Tick: // leases depend on ticks
+		queue = p.urgent
+	}
 	select {
-	case p.queue <- r:
+	case queue <- r:
 		return nil
 	default:
-		return fmt.Errorf("%w: %d writes are waiting for the log", fault.ErrOverloaded, len(p.queue))
+		return fmt.Errorf("%w: %d writes are waiting for the log", fault.ErrOverloaded, len(queue))
 	}
 }
 
@@ -154,6 +163,8 @@ func (p *Proposer) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			p.close()
 			return nil
+		case first := <-p.urgent:
+			p.flush(ctx, first)
 		case first := <-p.queue:
 			p.flush(ctx, first)
 		}
@@ -192,14 +203,25 @@ func (p *Proposer) gather(first *request) []*request {
 	}
 	add(first)
 	for len(batch) < maxBatch {
-		select {
-		case r := <-p.queue:
-			add(r)
-		default:
-			return batch
+		r := p.next()
+		if r == nil {
+			break
 		}
+		add(r)
 	}
 	return batch
+}
+
+// next returns a waiting command, or nil. Both queues have the same chance, so neither can starve the other.
+func (p *Proposer) next() *request {
+	select {
+	case r := <-p.urgent:
+		return r
+	case r := <-p.queue:
+		return r
+	default:
+		return nil
+	}
 }
 
 // propose passes one entry to Raft, and has its outcome sent to the callers.
@@ -261,15 +283,10 @@ func (p *Proposer) close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	for {
-		select {
-		case r := <-p.queue:
-			if r.taken.CompareAndSwap(false, true) {
-				fail([]*request{r}, fault.ErrShuttingDown)
-			}
-		default:
-			p.waiters.Wait()
-			return
+	for r := p.next(); r != nil; r = p.next() {
+		if r.taken.CompareAndSwap(false, true) {
+			fail([]*request{r}, fault.ErrShuttingDown)
 		}
 	}
+	p.waiters.Wait()
 }

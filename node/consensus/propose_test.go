@@ -337,3 +337,29 @@ func TestACommandThatCannotBeEncodedDoesNotAffectOthers(t *testing.T) {
 		all.Wait()
 	})
 }
+
+func TestRevocationsAndTicksOvertakeABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &log{hold: make(chan struct{})}
+		defer close(l.hold)
+		p := start(t, l, func(c *consensus.ProposerConfig) { c.Queue, c.MaxInFlight = 1000, 1 })
+		for range 1500 {
+			go func() { _, _ = p.Propose(t.Context(), fsm.Command{Op: fsm.UpdateSettings{MaxTTL: new(time.Hour)}}) }()
+		}
+		synctest.Wait()
+		done := make(chan error, 2)
+		for _, cmd := range []fsm.Command{deletion("ada"), {Op: fsm.Tick{}}} {
+			go func() { _, err := p.Propose(t.Context(), cmd); done <- err }()
+		}
+		synctest.Wait()
+		l.hold <- struct{}{} // the entry that was in flight
+		l.hold <- struct{}{}
+		synctest.Wait()
+		if len(done) != 2 {
+			t.Fatal("they were not in the next entry")
+		}
+		if err := errors.Join(<-done, <-done); err != nil {
+			t.Error(err)
+		}
+	})
+}
