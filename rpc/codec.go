@@ -65,6 +65,9 @@ const decodeDepth = 128
 
 // decodeBinary reads protobuf's own encoding. It drops fields that it does not know, as a newer caller may send them.
 func decodeBinary(data []byte, m proto.Message) error {
+	if err := (counts{}).check(data, m.ProtoReflect().Descriptor(), 0); err != nil {
+		return err
+	}
 	opts := proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: decodeDepth}
 	if opts.Unmarshal(data, m) != nil {
 		return fault.Invalid("", fmt.Sprintf("the body is not a %s in protobuf's encoding, with text in UTF-8", m.ProtoReflect().Descriptor().FullName()))

@@ -35,6 +35,8 @@ type Config struct {
 	// Registry gets the metrics of the requests, and is what /metrics shows. Required.
 	Registry *prometheus.Registry
 	Limits   Limits
+	// Overload records requests that are refused because of Limits. It may be nil.
+	Overload *Overload
 	// Hosts are this node's names, as HOST or HOST:PORT. A request without TLS must be for one of them, for localhost, or for an IP
 	// address. Only /livez and /readyz are answered under any name.
 	Hosts []string

@@ -34,8 +34,8 @@ type edge struct {
 	access  access
 	callers callers
 	routes  map[string]route
-	// forwarded is the route of a write that another node sent on.
-	forwarded route
+	// forwarded is has the routes of writes that other nodes forward.
+	forwarded map[class]route
 	// unknown is for requests of no procedure, whoever sends them.
 	unknown  *limit
 	refusals *limit
@@ -61,17 +61,23 @@ func newEdge(next http.Handler, log *slog.Logger, m *metrics, l Limits, who acce
 		if path == keyquorumv1connect.TokenServiceVerifyBatchProcedure {
 			r.maxBody = maxBatchBody
 		}
-		if p.class == bulk {
+		if p.class == bulk || p.class == sessions {
 			r.workers = few
 		}
 		routes[path] = r
 	}
+	for _, limit := range limits {
+		m.overloaded.WithLabelValues(limit.name)
+	}
 	return &edge{
 		next: next, access: who, log: log, metrics: m, errors: connect.NewErrorWriter(), routes: routes,
-		callers:   callers{rate: l.CallerRate, most: int64(l.CallerRequests), known: make(map[string]*usage)},
-		forwarded: route{roles: nodesOnly, maxBody: maxPeerBody, limit: limits[forwards]},
-		unknown:   newLimit("unknown", maxRefusals),
-		refusals:  newLimit("refused", maxRefusals),
+		callers: callers{rate: l.CallerRate, most: int64(l.CallerRequests), known: make(map[string]*usage)},
+		forwarded: map[class]route{
+			writes:      {roles: nodesOnly, maxBody: maxPeerBody, limit: limits[forwards]},
+			revocations: {roles: nodesOnly, maxBody: maxPeerBody, limit: limits[forwardedRevocations]},
+		},
+		unknown:  newLimit("unknown", maxRefusals),
+		refusals: newLimit("refused", maxRefusals),
 	}
 }
 
@@ -88,8 +94,9 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		to = e.routes[keyquorumv1connect.TokenServiceVerifyProcedure] // it takes little more than that
 	}
 	if c.forwarded = isForwarded(r); c.forwarded {
-		to = e.forwarded
+		to = e.forwarded[to.limit.class]
 	}
+	c.kind = to.limit.name
 	if known {
 		if err := e.authorize(w, r, c, to); err != nil {
 			e.refuseUnread(w, r, c, err)
@@ -114,6 +121,9 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err := to.workers.acquire(r.Context()); err != nil {
+		if r.Context().Err() == nil {
+			e.metrics.noteOverload(c)
+		}
 		e.refuse(w, r, c, overloaded(to.limit.name, err))
 		return
 	}
@@ -147,7 +157,11 @@ func (e *edge) authorize(w http.ResponseWriter, r *http.Request, c *call, to rou
 	if c.who.expired() {
 		w.Header().Set("Connection", "close")
 	}
-	return e.callers.acquire(c.who, to.limit)
+	trustConnection(r.Context())
+	if err = e.callers.acquire(c.who, to.limit); err != nil {
+		e.metrics.noteOverload(c)
+	}
+	return err
 }
 
 // reauthorize checks the caller again: its API token may have been revoked since, or its certificate have expired.
@@ -177,6 +191,7 @@ func (e *edge) refuseForLimit(w http.ResponseWriter, r *http.Request, c *call, f
 	if !known {
 		panic(http.ErrAbortHandler)
 	}
+	e.metrics.noteOverload(c)
 	e.refuseUnread(w, r, c, overloaded(full.name, fmt.Errorf("the limit is %d", full.most)))
 }
 

@@ -22,7 +22,7 @@ func NewHandler(cfg Config) http.Handler {
 		panic(err)
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
-	metrics := newMetrics(cfg.Registry)
+	metrics := newMetrics(cfg.Registry, cmp.Or(cfg.Overload, new(Overload)))
 	who := newAccess(cfg)
 	who.bearer = cfg.Bearer
 	guard := &guard{
@@ -50,8 +50,8 @@ func NewHandler(cfg Config) http.Handler {
 // small body must not become a large one. Requests cannot be sent by GET, because tokens must not be in URLs.
 func options(g *guard) connect.HandlerOption {
 	return connect.WithHandlerOptions(
-		connect.WithCodec(codec{"json", jsoncodec.Append, jsoncodec.Unmarshal}),
-		connect.WithCodec(codec{"json; charset=utf-8", jsoncodec.Append, jsoncodec.Unmarshal}),
+		connect.WithCodec(codec{"json", jsoncodec.Append, decodeJSON}),
+		connect.WithCodec(codec{"json; charset=utf-8", jsoncodec.Append, decodeJSON}),
 		connect.WithCodec(codec{"proto", proto.MarshalOptions{}.MarshalAppend, decodeBinary}),
 		connect.WithCompression("gzip", nil, nil),
 		connect.WithIdempotency(connect.IdempotencyUnknown),

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/fault"
 )
 
 // guard is the interceptor of every service: it ends a request in time, validates it, recovers from panics, gives errors their
@@ -76,6 +77,9 @@ func (g *guard) observe(ctx context.Context, spec connect.Spec, peer connect.Pee
 	if o.err == nil {
 		g.report(ctx, o)
 		return nil
+	}
+	if errors.Is(o.err, fault.ErrOverloaded) {
+		g.metrics.noteOverload(c)
 	}
 	wire := withRequestInfo(wireError(o.err), c.id)
 	challengeHeader(wire.Meta(), wire)

@@ -20,13 +20,13 @@ type Limits struct {
 	Writes int
 	// Revocations are Revoke, RevokeEverybody and RevokeAPIToken, which can take long; 512.
 	Revocations int
-	// Bulk are larger VerifyBatches, lists and KeyringStatus; 64.
+	// Bulk are larger VerifyBatches, lists and KeyringStatus; 64. Sessions are counted separately; 512.
 	Bulk int
 	// Workers is how many of Bulk are worked on at a time, while the others wait; 8. They need the most memory.
 	Workers int
 	// Follows are those of callers that keep verdicts, most of which wait for news; 16384.
 	Follows int
-	// Forwards are writes that other nodes forward; 1024.
+	// Forwards are writes that other nodes forward; 1024. Revocations have a separate limit of the same size.
 	Forwards int
 	// Peers are other requests of nodes; 256. Tick and Applied, which freshness and revocation depend on, have separate limits of
 	// the same size.
@@ -55,8 +55,10 @@ const (
 	writes
 	revocations
 	bulk
+	sessions
 	follows
 	forwards // writes that other nodes forward
+	forwardedRevocations
 	peers
 	ticks
 	applied
@@ -82,6 +84,9 @@ func newLimits(l Limits) (all [classes]*limit) {
 	}{
 		reads: {"read", cmp.Or(l.Reads, 2048)}, writes: {"write", cmp.Or(l.Writes, 1024)}, revocations: {"revocation", cmp.Or(l.Revocations, 512)},
 		bulk: {"bulk", cmp.Or(l.Bulk, 64)}, follows: {"follow", cmp.Or(l.Follows, 16384)}, forwards: {"forwarded", cmp.Or(l.Forwards, 1024)},
+		sessions:             {"sessions", cmp.Or(l.Bulk, 512)},
+		forwardedRevocations: {"forwarded revocation", cmp.Or(l.Forwards, 1024)},
+
 		peers: {"peer", toPeers}, ticks: {"tick", toPeers}, applied: {"applied", toPeers},
 	} {
 		all[c] = newLimit(bound.name, bound.most)

@@ -17,11 +17,15 @@ type metrics struct {
 	verdicts *prometheus.CounterVec
 	inFlight prometheus.Gauge
 	panics   prometheus.Counter
+
+	overloaded *prometheus.CounterVec
+	overload   *Overload
 }
 
-func newMetrics(reg prometheus.Registerer) *metrics {
+func newMetrics(reg prometheus.Registerer, overload *Overload) *metrics {
 	with := promauto.With(reg)
 	m := &metrics{
+		overload: overload,
 		requests: with.NewCounterVec(prometheus.CounterOpts{
 			Name: "keyquorum_rpc_requests_total",
 			Help: "Requests answered, by procedure and code; \"undecoded\" are those that broke the protocol itself.",
@@ -35,6 +39,10 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Name: "keyquorum_verdicts_total",
 			Help: "Tokens verified, by reason; NONE are the valid ones.",
 		}, []string{"reason"}),
+		overloaded: with.NewCounterVec(prometheus.CounterOpts{
+			Name: "keyquorum_rpc_overloaded_total",
+			Help: "Requests refused because the node or the caller had reached a limit, by kind of request.",
+		}, []string{"kind"}),
 		inFlight: with.NewGauge(prometheus.GaugeOpts{
 			Name: "keyquorum_rpc_in_flight",
 			Help: "Requests from their first byte until their answer is sent.",

@@ -40,9 +40,9 @@ var (
 var procedures = map[string]procedure{
 	keyquorumv1connect.TokenServiceIssueProcedure:       {writes, issuer, checked(checkIssue)},
 	keyquorumv1connect.TokenServiceVerifyProcedure:      {reads, verifier, checked(checkVerify)},
-	keyquorumv1connect.TokenServiceVerifyBatchProcedure: {bulk, verifier, checked(checkVerifyBatch)},
+	keyquorumv1connect.TokenServiceVerifyBatchProcedure: {bulk, verifier, checked(checkVerify)},
 	keyquorumv1connect.TokenServiceRevokeProcedure:      {revocations, revoker, checked(checkRevoke)},
-	keyquorumv1connect.TokenServiceSessionsProcedure:    {bulk, viewer, checked(checkUser)},
+	keyquorumv1connect.TokenServiceSessionsProcedure:    {sessions, viewer, checked(checkUser)},
 
 	keyquorumv1connect.LeaseServiceFollowProcedure: {follows, verifier, checked(checkFollow)},
 

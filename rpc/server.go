@@ -16,6 +16,9 @@ type ServerConfig struct {
 	// MaxConns limits the open connections; 2048 if zero. A new connection beyond it replaces the one that has been idle longest.
 	// If none is idle, the new one is closed. One address can have three quarters of them.
 	MaxConns int
+	// MaxStreams limits the concurrent requests on an HTTP/2 connection; 512 if zero. Some clients, such as Java's
+	// HttpClient, fail further requests instead of opening another connection.
+	MaxStreams int
 	// Refused counts and logs failed TLS handshakes; nil for not.
 	Refused *refusal.Log
 }
@@ -24,10 +27,12 @@ type ServerConfig struct {
 // memory and time that callers can use. Call Serve, or set TLSConfig and call ServeTLS; then Shutdown or Close. It panics if cfg is
 // not valid.
 func NewServer(h http.Handler, cfg ServerConfig) *http.Server {
-	if cfg.MaxConns < 0 {
-		panic("rpc: ServerConfig.MaxConns must not be negative")
+	if cfg.MaxConns < 0 || cfg.MaxStreams < 0 {
+		panic("rpc: ServerConfig.MaxConns and MaxStreams must not be negative")
 	}
 	cfg.Logger, cfg.MaxConns = cmp.Or(cfg.Logger, slog.Default()), cmp.Or(cfg.MaxConns, 2048)
+	cfg.MaxStreams = cmp.Or(cfg.MaxStreams, 512)
+	limits := newConnLimits(cfg.MaxConns, cfg.MaxStreams, cfg.Logger)
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(true)
@@ -35,8 +40,8 @@ func NewServer(h http.Handler, cfg ServerConfig) *http.Server {
 	return &http.Server{
 		Handler:           h,
 		Protocols:         protocols,
-		ConnContext:       withConnCaller,
-		ConnState:         limitConns(cfg.MaxConns, cfg.Logger),
+		ConnContext:       limits.accept,
+		ConnState:         limits.track,
 		ErrorLog:          slog.NewLogLogger(netHTTPLog{cfg.Logger.Handler(), cfg.Refused}, slog.LevelDebug),
 		ReadHeaderTimeout: 5 * time.Second,
 		// Over HTTP/2, this and WriteTimeout are for each stream.
@@ -48,7 +53,7 @@ func NewServer(h http.Handler, cfg ServerConfig) *http.Server {
 		// The handler has limits on its answers; net/http has none for this one.
 		DisableGeneralOptionsHandler: true,
 		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams: 100,
+			MaxConcurrentStreams: cfg.MaxStreams,
 			// These are for data that has arrived and was not read yet.
 			MaxReceiveBufferPerConnection: 256 << 10,
 			MaxReceiveBufferPerStream:     256 << 10,

@@ -90,13 +90,6 @@ func checkVerify(req verification) error {
 	return cmp.Or(checkLen("audience", len(req.GetAudience()), maxText), checkLen("callerId", len(req.GetCallerId()), callerIDLen))
 }
 
-func checkVerifyBatch(req *v1.VerifyBatchRequest) error {
-	if n := len(req.GetTokens()); n > maxBatch {
-		return fault.Invalid("tokens", fmt.Sprintf("has %d, more than %d", n, maxBatch))
-	}
-	return checkVerify(req)
-}
-
 func checkLen(field string, n, most int) error {
 	if n > most {
 		return fault.Invalid(field, fmt.Sprintf("must not be longer than %d bytes", most))

@@ -1,0 +1,36 @@
+package rpc
+
+import (
+	"fmt"
+	"sync"
+	"time"
+)
+
+// Overload remembers when a handler last refused a request because of a limit. Its zero value is ready for use, and it
+// is safe for concurrent use.
+type Overload struct {
+	mu           sync.Mutex
+	at           time.Time
+	kind, caller string
+}
+
+// Warnings returns a warning for operators if a request was refused in the last minute.
+func (o *Overload) Warnings() []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if time.Since(o.at) > time.Minute {
+		return nil
+	}
+	return []string{fmt.Sprintf(
+		"too many %s requests: some were refused in the last minute, the latest from %q; reduce the load or add capacity",
+		o.kind, o.caller)}
+}
+
+// noteOverload records that a request is refused because of a limit, and asks the caller to back off.
+func (m *metrics) noteOverload(c *call) {
+	c.header.Set("Retry-After", "1")
+	m.overloaded.WithLabelValues(c.kind).Inc()
+	m.overload.mu.Lock()
+	defer m.overload.mu.Unlock()
+	m.overload.at, m.overload.kind, m.overload.caller = time.Now(), c.kind, c.who.actor
+}
