@@ -80,6 +80,8 @@ type Node struct {
 	halted chan error
 	// goodbye is freshness.Service.Goodbye.
 	goodbye func(context.Context)
+
+	overload rpc.Overload
 }
 
 // New makes a node on its stores and starts Raft. Run must follow.
@@ -146,7 +148,8 @@ func (n *Node) build() {
 	})
 	n.buildFreshness()
 	leader := &rpc.Leader{
-		Self: n.cfg.ID, Current: n.raft.LeaderID, Serving: n.serving, Isolated: n.isolated, URL: n.peers.URL, HTTP: n.peers.HTTP, Unsent: peers.Unsent,
+		Self: n.cfg.ID, Current: n.raft.LeaderID, Serving: n.serving, Isolated: n.isolated, URL: n.peers.URL,
+		HTTP: n.peers.Forwarding, Unsent: peers.Unsent,
 	}
 	n.logTime = logtime.New(logtime.Config{
 		View: n.fsm.View, Clock: n.clock, Leader: leader, Propose: n.propose, Settle: n.settle, Origin: n.origin(), Logger: n.log,
@@ -236,6 +239,7 @@ func (n *Node) buildServers() {
 		Services: n.Services, Name: n.cfg.Name, Ready: n.Ready, Live: n.Live, MayBeMember: n.members.MayBeMember,
 		Logger: n.log, Registry: n.cfg.Registry, Hosts: n.hosts(n.cfg.RPCListener), Refused: n.cfg.Refused,
 		OmitProbes: n.cfg.ProbeListener != nil, Limits: rpc.Limits{CallerRate: n.cfg.CallerRate, CallerRequests: n.cfg.CallerRequests},
+		Overload: &n.overload,
 	}
 	if n.cfg.Certs != nil {
 		cfg.Bearer = n.access.Bearer
@@ -247,6 +251,7 @@ func (n *Node) buildServers() {
 	}
 	if n.cfg.ProbeListener != nil {
 		cfg.Hosts = n.hosts(n.cfg.ProbeListener)
+		bounds.MaxStreams = 100 // nobody authenticates here
 		n.probes = rpc.NewServer(rpc.ProbeHandler(cfg), bounds)
 	}
 }

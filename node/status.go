@@ -76,6 +76,7 @@ func (n *Node) warnings() []string {
 	return slices.Concat(
 		abridged(n.certificateWarnings(), "certificates"),
 		abridged(n.apiTokenWarnings(), "API tokens"),
+		n.overload.Warnings(),
 	)
 }
 

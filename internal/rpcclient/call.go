@@ -2,6 +2,7 @@ package rpcclient
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -62,12 +63,29 @@ type route interface {
 func call[Req, Res any](ctx context.Context, c *Client, op operation, req *Req, do procedure[Req, Res]) (*Res, error) {
 	c.startDiscovery()
 	deadline := c.deadline(ctx, op)
+	lane := c.lanes[op.kind]
+	if err := lane.acquire(ctx, deadline); err != nil {
+		return nil, notAdmitted(op.name, err)
+	}
+	release, refused := sync.OnceFunc(lane.release), false
+	defer func() {
+		if refused {
+			time.AfterFunc(jitter(backOff), release)
+		} else {
+			release()
+		}
+	}()
 	r := c.route(op, deadline)
 	var failed []*Error
 	for n, until := r.next(ctx, nil); n != nil; n, until = r.next(ctx, failed[len(failed)-1]) {
 		res, err := attempt(ctx, c, op, n, until, req, do)
+		lane.observe(err)
+		refused = err != nil && err.busy()
 		if err == nil {
 			return res, nil
+		}
+		if err.limited() && !refused {
+			release() // a long wait for one user's limit must not hold up other users
 		}
 		failed = append(failed, err)
 		late := !deadline.IsZero() && !time.Now().Before(deadline)

@@ -42,6 +42,7 @@ type Client struct {
 	// clusterID is the ID in the first answer that was used; nil before. Nodes with another ID are ignored.
 	clusterID atomic.Pointer[string]
 	budget    budget
+	lanes     [kindCount]*lane
 	// lookups counts the look-ups of the members. lookup is closed after the next one. urgent makes it start soon.
 	lookups int
 	lookup  atomic.Pointer[chan struct{}]
@@ -69,7 +70,7 @@ func New(addrs []string, opts ...Option) (*Client, error) {
 	if err := errors.Join(invalid, err); err != nil {
 		return nil, err
 	}
-	c := &Client{config: cfg, token: token, urgent: make(chan struct{}, 1)}
+	c := &Client{config: cfg, token: token, lanes: newLanes(), urgent: make(chan struct{}, 1)}
 	c.http, c.closeIdle = cfg.httpClient(source, token)
 	c.options = []connect.ClientOption{
 		connect.WithInterceptors(cfg.interceptors...),

@@ -3,6 +3,7 @@ package rpcclient
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -10,12 +11,14 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/conns"
 )
 
 const (
 	// dialTimeout leaves time to send one lost packet again.
 	dialTimeout = 1500 * time.Millisecond
-	idlePerNode = 64
+	// idlePerNode keeps the HTTP/1.1 connections of a full lane, whose responses arrive together.
+	idlePerNode = maxCalls
 	// idleTimeout is how long an idle connection is kept. Proxies and load balancers close idle connections too, mostly after 60 s or
 	// more. The client has to be first: a request that is sent while a proxy closes the connection is lost.
 	idleTimeout = 30 * time.Second
@@ -40,22 +43,23 @@ func newTransport(dial dialer, source *certs.Source) *transport {
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: keepAlivePeriod}).DialContext
 	}
-	pool := func(idle time.Duration) *http.Transport {
-		return &http.Transport{
+	newPool := func(idle time.Duration) *pool {
+		t := &http.Transport{
 			DialContext:            dial,
-			TLSHandshakeTimeout:    handshakeTimeout,
+			DialTLSContext:         dialTLS(dial, source),
 			ForceAttemptHTTP2:      true,
 			HTTP2:                  &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout},
 			MaxIdleConnsPerHost:    idlePerNode,
 			IdleConnTimeout:        idle,
 			MaxResponseHeaderBytes: maxHeaderBytes,
 		}
+		return &pool{conns.ShareDials(t), t}
 	}
-	base := pool(idleTimeout)
+	base := newPool(idleTimeout)
 	if source == nil {
-		return &transport{base: base, writes: pool(idleTimeoutOfWrites)}
+		return &transport{base: base, writes: newPool(idleTimeoutOfWrites)}
 	}
-	base.DialTLSContext = dialTLS(dial, source) // HTTP/2: a node that closes a connection says which requests it has accepted
+	// HTTP/2: a node that closes a connection says which requests it has accepted
 	return &transport{base: base, source: source}
 }
 
@@ -89,7 +93,7 @@ func dialTLS(dial dialer, source *certs.Source) dialer {
 		}
 		ctx, cancel := context.WithTimeoutCause(ctx, handshakeTimeout, errSlowHandshake)
 		defer cancel()
-		secured, err := source.Dial(ctx, conn, host, "h2", "http/1.1")
+		secured, err := handshake(ctx, conn, host, source)
 		switch {
 		case err == nil:
 			return secured, nil
@@ -100,11 +104,31 @@ func dialTLS(dial dialer, source *certs.Source) dialer {
 	}
 }
 
+// handshake secures a connection, or closes it. Without a source it trusts the system's CAs.
+func handshake(ctx context.Context, conn net.Conn, host string, source *certs.Source) (*tls.Conn, error) {
+	protocols := []string{"h2", "http/1.1"}
+	if source != nil {
+		return source.Dial(ctx, conn, host, protocols...)
+	}
+	secured := tls.Client(conn, &tls.Config{ServerName: host, NextProtos: protocols, MinVersion: tls.VersionTLS12})
+	if err := secured.HandshakeContext(ctx); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return secured, nil
+}
+
+// pool sends requests over its own connections.
+type pool struct {
+	http.RoundTripper
+	conns *http.Transport
+}
+
 // transport adds the API token to requests, and explains errors of TLS.
 type transport struct {
-	base *http.Transport
+	base *pool
 	// writes has separate connections for requests that must not be sent twice; nil if they use base too.
-	writes *http.Transport
+	writes *pool
 	// source has the client's certificates; nil if there are none.
 	source *certs.Source
 	token  *apiToken // nil if there is none
@@ -150,9 +174,9 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // CloseIdleConnections closes the idle connections.
 func (t *transport) CloseIdleConnections() {
-	t.base.CloseIdleConnections()
+	t.base.conns.CloseIdleConnections()
 	if t.writes != nil {
-		t.writes.CloseIdleConnections()
+		t.writes.conns.CloseIdleConnections()
 	}
 }
 

@@ -20,8 +20,11 @@ import (
 
 // Peers reaches the other nodes. Its methods are safe for concurrent use.
 type Peers struct {
-	// HTTP speaks HTTP/2, over one connection to each node.
-	HTTP    *http.Client
+	// HTTP speaks HTTP/2, over one connection to each node, and more while all its streams are in use.
+	HTTP *http.Client
+	// Forwarding uses the same connections. It is for requests that come in bursts: they wait for each other's dials.
+	Forwarding *http.Client
+
 	scheme  string
 	conns   *conns.Set // all of HTTP's, which closes only those that are idle
 	address func(id string) (string, bool)
@@ -40,7 +43,7 @@ func New(dial conns.Dial, secure *certs.Source, address func(id string) (string,
 		protocols.SetHTTP2(true)
 		scheme, connect = "https", unsent(secure.Dialer(dial, "h2"))
 	}
-	return &Peers{address: address, conns: open, scheme: scheme, HTTP: &http.Client{Transport: &http.Transport{
+	transport := &http.Transport{
 		DialContext:     connect, // by the scheme, one of the two is used
 		DialTLSContext:  connect,
 		Protocols:       protocols,
@@ -51,7 +54,11 @@ func New(dial conns.Dial, secure *certs.Source, address func(id string) (string,
 			SendPingTimeout: time.Second,
 			PingTimeout:     1500 * time.Millisecond,
 		},
-	}}}
+	}
+	return &Peers{
+		address: address, conns: open, scheme: scheme,
+		HTTP: &http.Client{Transport: transport}, Forwarding: &http.Client{Transport: conns.ShareDials(transport)},
+	}
 }
 
 // Close closes all connections. There are no new ones after it.

@@ -1,0 +1,147 @@
+package rpcclient
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+const (
+	// maxCalls fills the two log entries that a leader has in flight. minCalls is the lowest that a limit falls.
+	minCalls, maxCalls = 16, 512
+	// maxQueued limits the calls that wait in a lane.
+	maxQueued = 8192
+	// A call waits up to burstWait. A queue that has not been empty for standingAfter is overload, not a burst: a long
+	// wait then only adds latency, and new calls wait up to overloadWait.
+	burstWait, standingAfter, overloadWait = 2 * time.Second, time.Second, 250 * time.Millisecond
+	// backOff is how long the slot of a call stays unused after busy nodes have refused it.
+	backOff = 100 * time.Millisecond
+	// growth is what a success adds to a limit. A sign of overload subtracts 1, so about one request in 17 meets one.
+	growth = 1.0 / 16
+)
+
+var errBacklog = errors.New("this client has more calls than the cluster can serve now: try again later")
+
+// lane limits the concurrent calls of one kind, and queues the others in order of arrival. A call that is refused here
+// costs the cluster nothing. A lane is safe for concurrent use.
+type lane struct {
+	most float64
+	// patient lanes keep their limit, and let calls wait for half of their time.
+	patient bool
+
+	mu     sync.Mutex
+	limit  float64 // from minCalls to most
+	active int
+	// queue has a chan struct{} for each waiting call, closed when it has a slot. It is empty while a slot is free.
+	queue       list.List
+	queuedSince time.Time
+}
+
+// newLanes returns the lane of each kind of call. The limits are within what a node allows one caller by default.
+// Lease renewals and probes use no lane, so they never wait.
+func newLanes() [kindCount]*lane {
+	return [kindCount]*lane{
+		quick: {most: maxCalls}, write: {most: maxCalls}, bulk: {most: maxCalls / 2},
+		revocation: {most: maxCalls * 3 / 4, patient: true}, founding: {most: minCalls},
+	}
+}
+
+// acquire waits for a slot. If it returns nil, release must follow. A zero deadline means none.
+func (l *lane) acquire(ctx context.Context, deadline time.Time) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.active == 0 {
+		l.limit = l.most
+	}
+	switch {
+	case l.active < int(l.limit):
+		l.active++
+		return nil
+	case l.queue.Len() >= maxQueued:
+		return errBacklog
+	case l.queue.Len() == 0:
+		l.queuedSince = time.Now()
+	}
+	admitted := make(chan struct{})
+	place, timeout := l.queue.PushBack(admitted), time.NewTimer(l.maxWait(deadline))
+	defer timeout.Stop()
+	l.mu.Unlock()
+	err := errBacklog
+	select {
+	case <-admitted:
+	case <-timeout.C:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	l.mu.Lock()
+	select {
+	case <-admitted:
+		return nil
+	default:
+		l.queue.Remove(place)
+		return err
+	}
+}
+
+// maxWait leaves a call enough time for its request: one that times out at a node is wasted work.
+func (l *lane) maxWait(deadline time.Time) time.Duration {
+	left := DefaultRevocationTimeout
+	if !deadline.IsZero() {
+		left = time.Until(deadline)
+	}
+	switch {
+	case l.patient:
+		return left / 2
+	case time.Since(l.queuedSince) < standingAfter:
+		return min(left/4, burstWait)
+	}
+	return min(left/4, overloadWait)
+}
+
+func (l *lane) release() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.active--
+	l.admit()
+}
+
+// observe adapts the limit to the outcome of an attempt.
+func (l *lane) observe(err *Error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case err == nil:
+		l.limit = min(l.most, l.limit+growth)
+		l.admit()
+	case !l.patient && (err.busy() || err.timedOut()):
+		l.limit = max(minCalls, l.limit-1)
+	}
+}
+
+// admit gives free slots to waiting calls. The caller holds mu.
+func (l *lane) admit() {
+	for ; l.queue.Len() > 0 && l.active < int(l.limit); l.active++ {
+		close(l.queue.Remove(l.queue.Front()).(chan struct{})) //nolint:forcetypeassert // it has no other values
+	}
+}
+
+// busy reports whether a node has refused a request because it has too many.
+func (e *Error) busy() bool {
+	return e.unavailable(v1.Unavailable_BUSY) || e.limited() && time.Until(e.RetryAt) <= longestPause
+}
+
+// notAdmitted returns the error of a call that got no slot.
+func notAdmitted(op string, err error) *Error {
+	e := &Error{Op: op, Message: describe(err), kind: ErrUnavailable, cause: err, unsent: true}
+	switch {
+	case errors.Is(err, context.Canceled):
+		e.kind = ErrCanceled
+	case errors.Is(err, context.DeadlineExceeded):
+		e.kind = ErrDeadlineExceeded
+	}
+	return e
+}
