@@ -18,6 +18,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
@@ -36,6 +39,9 @@ type Options struct {
 	MaxSize int64
 	// Keep is the number of files to keep; the oldest are deleted. Zero keeps all.
 	Keep int
+	// KeepSize limits the total size of the files in bytes, and KeepAge the age of their records. Zero is no limit.
+	KeepSize int64
+	KeepAge  time.Duration
 	// Logger can be nil.
 	Logger *slog.Logger
 	// Open opens a file for writing. It is for tests of failing disks, and otherwise nil.
@@ -57,6 +63,9 @@ type Store struct {
 
 	mu       sync.Mutex
 	segments []segment // in the order of their records
+	// deleted is the last record that retention has deleted. No record up to it counts as missing.
+	deleted       audit.Head
+	deleteWarning rate.Sometimes
 }
 
 // segment is one file.
@@ -65,6 +74,8 @@ type segment struct {
 	// before is the head before the first record, and last the head after the last one.
 	before, last audit.Head
 	size         int64
+	// time is that of the last record, in Unix milliseconds; 0 if it has none.
+	time int64
 }
 
 // Open opens a directory, and creates it if it is missing. It checks all of the newest file, and both ends of the others.
@@ -78,7 +89,7 @@ func Open(dir string, o Options) (*Store, error) {
 	if o.Open == nil {
 		o.Open = func(path string) (File, error) { return plainfile.OpenFile(path, os.O_RDWR, 0o600) }
 	}
-	s := &Store{dir: dir, o: o}
+	s := &Store{dir: dir, o: o, deleteWarning: rate.Sometimes{Interval: time.Minute}}
 	if err := s.open(); err != nil {
 		return nil, fmt.Errorf("audit files in %s: %w", dir, err)
 	}
@@ -101,6 +112,10 @@ func (s *Store) open() error {
 			return err
 		}
 	}
+	if err := s.loadDeleted(); err != nil {
+		return err
+	}
+	s.prune()
 	return nil
 }
 
@@ -163,7 +178,7 @@ func (s *Store) setAside(path string, why error) error {
 	return errors.Join(os.Rename(path, to), plainfile.Sync(s.dir))
 }
 
-// Head returns the head after the last stored record.
+// Head returns the head after the last stored record, even if retention has deleted it.
 func (s *Store) Head() audit.Head {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,7 +187,7 @@ func (s *Store) Head() audit.Head {
 
 func (s *Store) head() audit.Head {
 	if len(s.segments) == 0 {
-		return audit.Head{}
+		return s.deleted
 	}
 	return s.segments[len(s.segments)-1].last
 }
@@ -183,9 +198,9 @@ func (s *Store) Gaps() []audit.Gap {
 	defer s.mu.Unlock()
 	var gaps []audit.Gap
 	for i := len(s.segments) - 1; i >= 0; i-- {
-		g, after := &s.segments[i], uint64(0)
+		g, after := &s.segments[i], s.deleted.Sequence
 		if i > 0 {
-			after = s.segments[i-1].last.Sequence
+			after = max(after, s.segments[i-1].last.Sequence)
 		}
 		if g.before.Sequence > after && !(i == 0 && s.full()) {
 			gaps = append(gaps, audit.Gap{From: after + 1, To: g.before.Sequence, Last: g.before.Hash})

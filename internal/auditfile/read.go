@@ -141,6 +141,7 @@ func (g *segment) records(s *bufio.Scanner, each func(audit.Hash)) error {
 		if g.last, err = g.last.Follow([]audit.Entry{e}); err != nil {
 			return g.faulty(err)
 		}
+		g.time = e.Time
 		each(e.Hash)
 	}
 	switch err := s.Err(); {
@@ -171,7 +172,7 @@ func (g *segment) readLast(f io.ReaderAt) error {
 	if err != nil {
 		return g.faulty(fmt.Errorf("its last line: %w", err))
 	}
-	g.last = e.Head()
+	g.last, g.time = e.Head(), e.Time
 	return nil
 }
 

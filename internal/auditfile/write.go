@@ -27,7 +27,7 @@ func (s *Store) Append(before audit.Head, entries []audit.Entry) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if len(s.segments) == 0 || before != head || s.segments[len(s.segments)-1].size >= s.o.MaxSize {
+	if len(s.segments) == 0 || before != head || s.complete(&s.segments[len(s.segments)-1], entries[0].Time) {
 		return s.start(before, entries)
 	}
 	g := &s.segments[len(s.segments)-1]
@@ -46,7 +46,8 @@ func (s *Store) Append(before audit.Head, entries []audit.Entry) error {
 	if err != nil {
 		return fmt.Errorf("write %s: %w", g.path, err)
 	}
-	g.size, g.last = g.size+int64(len(text)), entries[len(entries)-1].Head()
+	g.grow(text, entries)
+	s.prune()
 	return nil
 }
 
@@ -140,7 +141,7 @@ func (s *Store) make(h audit.Header, entries []audit.Entry) (segment, error) {
 	if err := s.writeNew(g.path, text); err != nil {
 		return g, fmt.Errorf("create an audit file: %w", err)
 	}
-	g.size, g.last = int64(len(text)), entries[len(entries)-1].Head()
+	g.grow(text, entries)
 	return g, nil
 }
 
@@ -158,15 +159,10 @@ func (s *Store) writeNew(path string, text []byte) error {
 	return nil
 }
 
-// prune deletes the oldest files if there are more than Options.Keep.
-func (s *Store) prune() {
-	for s.o.Keep > 0 && len(s.segments) > s.o.Keep {
-		if err := os.Remove(s.segments[0].path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			s.o.Logger.Warn("an old audit file could not be deleted", "error", err)
-			return
-		}
-		s.segments = s.segments[1:]
-	}
+// grow notes that entries were written to the file as text.
+func (g *segment) grow(text []byte, entries []audit.Entry) {
+	last := &entries[len(entries)-1]
+	g.size, g.last, g.time = g.size+int64(len(text)), last.Head(), last.Time
 }
 
 // Fill stores missing entries, which follow the head before them without a gap. It fails if some of them are stored already.
