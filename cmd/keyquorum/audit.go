@@ -17,28 +17,80 @@ type auditCommand struct {
 }
 
 type recordsCommand struct {
-	From   uint64 `percall:"" placeholder:"1" help:"The first record to show. Default: the last ten."`
+	From   uint64 `percall:"" placeholder:"1" help:"The first record to show. Default: the last ten, or all that match a filter."`
 	Follow bool   `percall:"" help:"Also show new records as they come."`
 
+	User  string   `percall:"" placeholder:"USER" help:"Show only the records of this user."`
+	Kind  []string `percall:"" placeholder:"KIND" help:"Show only these kinds, such as REVOKED, comma-separated."`
+	Since string   `percall:"" placeholder:"TIME" help:"Show only records from this time on: 2h (ago), 2026-01-31 (UTC) or 2026-01-31T09:00:00Z."`
+	Until string   `percall:"" placeholder:"TIME" help:"Show only records before this time."`
+
 	cli.Cluster
+
+	filter auditFilter
+}
+
+// Check parses the filter, and returns all that is wrong with it.
+func (c *recordsCommand) Check() (faults []string) {
+	check := func(flag string, err error) {
+		if err != nil {
+			faults = append(faults, "--"+flag+": "+err.Error())
+		}
+	}
+	now := time.Now()
+	since, err := parseAuditTime(c.Since, now)
+	check("since", err)
+	until, err := parseAuditTime(c.Until, now)
+	check("until", err)
+	c.filter = auditFilter{user: c.User, since: since, until: until}
+	for _, text := range c.Kind {
+		kind, err := parseAuditKind(text)
+		check("kind", err)
+		c.filter.kinds = append(c.filter.kinds, kind)
+	}
+	if !until.IsZero() && !until.After(since) {
+		faults = append(faults, "--until: must be later than --since")
+	}
+	if c.Until != "" && c.Follow {
+		faults = append(faults, "--until: cannot be used together with --follow")
+	}
+	return faults
+}
+
+// first returns the number of the first record to read.
+func (c *recordsCommand) first(ctx context.Context, s *cli.Session) (uint64, error) {
+	if c.From != 0 {
+		return c.From, nil
+	}
+	s.Ignored("with 0: the first record is 1", "from")
+	head, err := c.Client.AuditHead(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if c.filter.empty() {
+		return max(10, head.GetStoredSequence()) - 9, nil
+	}
+	return c.filter.first(ctx, c.Client, head.GetSequence())
 }
 
 func (c *recordsCommand) Run(ctx context.Context, s *cli.Session) error {
-	if c.From == 0 {
-		s.Ignored("with 0: the first record is 1", "from")
-		head, err := c.Client.AuditHead(ctx)
-		if err != nil {
-			return err
-		}
-		c.From = max(10, head.GetStoredSequence()) - 9
+	first, err := c.first(ctx, s)
+	if err != nil {
+		return err
 	}
-	for req := (&v1.AuditServiceListRequest{From: c.From}); ; {
+	for req := (&v1.AuditServiceListRequest{From: first}); ; {
 		page, err := c.Client.AuditList(ctx, req)
 		for _, r := range page.GetRecords() {
+			if r.GetSequence() > req.GetFrom() {
+				s.Warnf("records %d to %d are not on this node: deleted, or not fetched yet", req.GetFrom(), r.GetSequence()-1)
+			}
+			req.From = r.GetSequence() + 1
+			if !c.filter.matches(r) {
+				continue
+			}
 			if err := s.Answer(r, nil, func(out *cli.Printer) { out.Printf("%s\n", auditLine(r)) }); err != nil {
 				return err
 			}
-			req.From = r.GetSequence() + 1
 		}
 		if err != nil || s.Out.Err() != nil || len(page.GetRecords()) == 0 && !c.Follow {
 			return err

@@ -22,7 +22,7 @@ import (
 type auditVerifyCommand struct {
 	Files   []string `arg:"" name:"file" help:"All audit files of a node, or their folder: audit in its data directory."`
 	Head    string   `percall:"" placeholder:"RECORD:HASH" help:"Compare with a head that an earlier check printed, not with the nodes."`
-	Partial bool     `percall:"" help:"Accept that the oldest records are missing, as with serve --audit-keep."`
+	Partial bool     `percall:"" help:"Accept that the oldest records are missing, as after retention has deleted them."`
 
 	cli.Cluster
 }

@@ -14,10 +14,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 )
 
-// Kind says what happened. A new kind needs a constant here and a line in docs/AUDIT.md. Readers accept kinds that they do not
-// know.
+// Kind says what happened. A new kind needs a constant, a place in Kinds and a line in docs/AUDIT.md. Readers accept
+// kinds that they do not know.
 type Kind string
 
 // The kinds. Record.Subject is the user, unless stated otherwise.
@@ -58,6 +59,20 @@ const (
 	// KeyRewrapped has a key that was encrypted again, with the primary master key.
 	KeyRewrapped Kind = "KEY_REWRAPPED"
 )
+
+var (
+	userKinds    = []Kind{TokenIssued, KeyMade, KeyRotated, KeyDeleted, KeyRewrapped, SessionEnded, Revoked}
+	clusterKinds = []Kind{
+		EverybodyRevoked, ClusterFounded, SettingsChanged, TimeSet, MemberAdded, MemberChanged, MemberRemoved,
+		APITokenMade, APITokenRevoked, APITokenForgotten, MasterKeyUsed, MasterKeyRetired,
+	}
+)
+
+// Kinds returns all kinds that this version writes.
+func Kinds() []Kind { return slices.Concat(userKinds, clusterKinds) }
+
+// AboutUser reports whether a record's subject is a user. It assumes so for unknown kinds.
+func (k Kind) AboutUser() bool { return !slices.Contains(clusterKinds, k) }
 
 // Reason says why a key changed.
 type Reason string
