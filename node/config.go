@@ -46,6 +46,8 @@ type Settings struct {
 	CallerRequests int `placeholder:"N" help:"Requests of each kind that a known caller can have in progress; members have no limit. Default: three quarters of the node's own limit."`
 	// AuditFailure is block if empty.
 	AuditFailure string `oneof:"block,warn" default:"block" placeholder:"block" help:"What the leader does while it cannot write the audit file: block (refuse changes) or warn (accept them, and get the records from other nodes later)."`
+	// DiskReserve is computed from the size of the state if zero.
+	DiskReserve uint64 `form:"bytes" placeholder:"SIZE" help:"Free disk space to keep for Raft, snapshots and logouts, by refusing to issue tokens. Default: up to 64MiB, plus what snapshots and the logout of all sessions need."`
 	// KeyringInterval is required if Config has a KeyringProvider.
 	KeyringInterval time.Duration `min:"1s" default:"10s" help:"How often to check whether the keyring has changed."`
 }
@@ -83,6 +85,8 @@ type Config struct {
 	Snapshots raft.SnapshotStore
 	// Audit keeps the audit records; nil to keep the newest 65536 in memory.
 	Audit auditing.Store
+	// Disk measures the space for the stores; nil to keep no reserve.
+	Disk Disk
 
 	Keyring *seal.Keyring
 	// KeyringProvider is where Keyring came from. Master keys that are added or dropped there are added to Keyring or dropped from

@@ -16,6 +16,9 @@ func (n *Node) unfitToLead() error {
 	if n.clock.Off() {
 		return fault.ErrClockOff
 	}
+	if n.space.Yields() {
+		return fault.ErrDiskSpace
+	}
 	if err := n.trail.Failing(); err != nil {
 		return err
 	}

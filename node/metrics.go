@@ -99,7 +99,7 @@ func (n *Node) watchMetrics() {
 	}{
 		{"keyquorum_audit_written_total", "Audit records written directly, not copied from other nodes.", func(h auditing.Health) uint64 { return h.Written }},
 		{"keyquorum_audit_filled_total", "Audit records copied from other nodes.", func(h auditing.Health) uint64 { return h.Filled }},
-		{"keyquorum_audit_dropped_total", "Audit records not written because too many were waiting; they are copied from other nodes later.", func(h auditing.Health) uint64 { return h.Dropped }},
+		{"keyquorum_audit_dropped_total", "Audit records not written because too many were waiting or the disk was short of space; they are copied from other nodes later.", func(h auditing.Health) uint64 { return h.Dropped }},
 		{"keyquorum_audit_failures_total", "Attempts to write audit records that failed.", func(h auditing.Health) uint64 { return h.Failures }},
 	} {
 		factory.NewCounterFunc(prometheus.CounterOpts{Name: counter.name, Help: counter.help}, func() float64 { return float64(counter.value(n.trail.Health())) })

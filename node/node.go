@@ -23,6 +23,7 @@ import (
 	"github.com/keyquorum/keyquorum/node/consensus/raftnet"
 	"github.com/keyquorum/keyquorum/node/divergence"
 	"github.com/keyquorum/keyquorum/node/freshness"
+	"github.com/keyquorum/keyquorum/node/internal/space"
 	"github.com/keyquorum/keyquorum/node/keyring"
 	"github.com/keyquorum/keyquorum/node/keys"
 	"github.com/keyquorum/keyquorum/node/leases"
@@ -52,6 +53,7 @@ type Node struct {
 	clock      *clock.Clock
 	logTime    *logtime.LogTime
 	trail      *auditing.Trail
+	space      *space.Monitor
 	keyring    *keyring.Service
 	leases     *leases.Book
 	access     *access.Service
@@ -95,8 +97,10 @@ func New(cfg Config) (*Node, error) {
 		m, ok := n.fsm.View().Member(id)
 		return m.RPCAddress, ok
 	})
+	n.space = &space.Monitor{Disk: cfg.Disk, Cluster: diskCluster{n}, Reserve: cfg.DiskReserve, Logger: n.log}
 	n.trail = auditing.New(auditing.Config{
 		Store: cfg.Audit, Block: cfg.AuditFailure != "warn", Peers: n.others, Request: auditing.RequestFromPeers(n.peers, cfg.ID), Logger: n.log,
+		Space: n.space,
 	})
 	n.fsm = fsm.New(fsm.Config{OnHalt: n.halt, Audit: n.trail})
 	n.metrics = newMetrics(cfg.Registry)
@@ -112,6 +116,7 @@ func New(cfg Config) (*Node, error) {
 	n.build()
 	n.buildServers()
 	n.watchMetrics()
+	n.space.Register(cfg.Registry)
 	return n, nil
 }
 
@@ -191,7 +196,7 @@ func (n *Node) build() {
 		Trail: n.trail, Self: n.cfg.ID, View: n.fsm.View, Reading: n.reading, Round: n.freshness.Round,
 	}
 	n.Services.Tokens, n.Services.Sessions, n.Services.Leases = tokens, tokens, n.leases
-	n.Services.Keyring, n.Services.Membership = n.keyring, n.members
+	n.Services.Keyring, n.Services.Membership = n.keyring, membership{n.members, n.space}
 	n.Services.Cluster = &cluster{n.members, n.logTime, n}
 	n.Services.Settings = &settings.Service{Leader: leader, View: n.fsm.View, Unfounded: n.members.Unfounded, Propose: n.propose}
 	n.access = &access.Service{
@@ -304,8 +309,13 @@ func (n *Node) others() []string {
 }
 
 // propose puts a command through the log, unless it would leave an audit record that cannot be written. Ticks leave none, so
-// verification goes on.
+// verification goes on. It refuses new tokens earlier, when the disks reach their reserve.
 func (n *Node) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+	if _, issue := cmd.Op.(fsm.Issue); issue {
+		if err := n.space.CheckIssue(); err != nil {
+			return fsm.Result{}, err
+		}
+	}
 	if fsm.Audited(cmd.Op) {
 		if err := n.trail.Failing(); err != nil {
 			return fsm.Result{}, err

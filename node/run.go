@@ -43,6 +43,8 @@ func (n *Node) Run(ctx context.Context) error {
 	start("revocation", n.revocation.Run)
 	start("divergence", n.divergence.Run)
 	start("audit", n.trail.Run)
+	start("audit retention", func(ctx context.Context) error { return n.trail.Expire(ctx, n.clock) })
+	start("disk space", n.space.Run)
 
 	var log errgroup.Group // outlives the tasks: they propose until they are done
 	proposing, stopProposing := context.WithCancel(context.WithoutCancel(ctx))

@@ -67,6 +67,7 @@ func (n *Node) writable() error {
 		n.serving(),
 		n.certificateExpired(),
 		n.leaderWritable(),
+		n.space.CheckIssue(),
 		n.fresh(),
 	)
 }
@@ -74,6 +75,8 @@ func (n *Node) writable() error {
 // warnings returns the conditions that need attention before they cause an outage. Each says what to do.
 func (n *Node) warnings() []string {
 	return slices.Concat(
+		n.space.Warnings(),
+		n.trail.Warnings(),
 		abridged(n.certificateWarnings(), "certificates"),
 		abridged(n.apiTokenWarnings(), "API tokens"),
 		n.overload.Warnings(),

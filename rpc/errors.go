@@ -47,6 +47,7 @@ var failures = []struct {
 		errors: []error{
 			fault.ErrClockOff, fault.ErrNotFounded, fault.ErrRemoved, fault.ErrDuplicate, fault.ErrAudit, fault.ErrFormat, fault.ErrHalted,
 			fault.ErrDiverged, fault.ErrChallenge, fault.ErrQuorumAtRisk, fault.ErrNotHandedOver, fault.ErrMasterKey,
+			fault.ErrDiskSpace,
 		},
 		code: connect.CodeUnavailable,
 	},

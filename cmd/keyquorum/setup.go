@@ -347,6 +347,7 @@ func (c *setupCommand) serveSettings(n setupNode, join string) []byte {
 		{"probe-listen", listen("127.0.0.1", 3)},
 		{"advertise", advertise},
 		{"join", join},
+		{"audit-keep-size", "4GiB"},
 	} {
 		text = fmt.Appendf(text, "%s: %q\n", setting[0], setting[1])
 	}

@@ -37,6 +37,8 @@ var (
 	ErrOverloaded = errors.New("this node is overloaded")
 	// ErrAudit means that the leader cannot write its audit file, and so refuses changes.
 	ErrAudit = errors.New("the leader's audit file cannot be written")
+	// ErrDiskSpace means that the remaining disk space is reserved for Raft, snapshots and revocations.
+	ErrDiskSpace = errors.New("too little disk space to issue tokens")
 	// ErrShuttingDown means that the node accepts no more requests.
 	ErrShuttingDown = errors.New("this node is shutting down")
 	// ErrFormat means that a member is too old to read the log entry that the request needs.

@@ -12,6 +12,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
@@ -46,6 +47,9 @@ type Settings struct {
 
 	AuditMaxSize int64 `form:"bytes" min:"64KiB" default:"64MiB" help:"Size at which a new audit file is started."`
 	AuditKeep    int   `placeholder:"0" help:"Number of audit files to keep; the oldest are deleted. Default: 0, which keeps all."`
+
+	AuditKeepSize int64         `form:"bytes" min:"64KiB" placeholder:"SIZE" help:"Total size of the audit files to keep, such as 4GiB; the oldest are deleted. Default: no limit."`
+	AuditKeepAge  time.Duration `min:"1s" placeholder:"DURATION" help:"How long to keep audit records, such as 90d. Default: no limit."`
 
 	node.Settings
 }
@@ -142,11 +146,14 @@ func (s *Server) openDisk(cfg *Config) error {
 	if n.Snapshots, err = dir.Snapshots(consensus.Logger(n.Logger)); err != nil {
 		return err
 	}
-	audit, err := auditfile.Open(dir.Audit(), auditfile.Options{MaxSize: cfg.AuditMaxSize, Keep: cfg.AuditKeep, Logger: n.Logger})
+	audit, err := auditfile.Open(dir.Audit(), auditfile.Options{
+		MaxSize: cfg.AuditMaxSize, Keep: cfg.AuditKeep, KeepSize: cfg.AuditKeepSize, KeepAge: cfg.AuditKeepAge,
+		Logger: n.Logger,
+	})
 	if err != nil {
 		return err
 	}
-	n.ID, n.Logs, n.Stable, n.Audit, n.Halted = dir.ID(), store, store, audit, halted
+	n.ID, n.Logs, n.Stable, n.Audit, n.Disk, n.Halted = dir.ID(), store, store, audit, dir, halted
 	n.SaveKeyring = func(k *seal.Keyring) error { return dir.NoteKeyring(k) }
 	return nil
 }

@@ -39,7 +39,15 @@ type Store interface {
 // Request gets entries from another node, as Store.Read returns them.
 type Request func(ctx context.Context, id string, from uint64) (before audit.Head, entries []audit.Entry, err error)
 
-// Config configures a Trail. All fields except Most are required.
+// Space tells a Trail when to save disk space.
+type Space interface {
+	// SkipRecords reports whether to leave new records to other nodes, and fetch them later.
+	SkipRecords() bool
+	// MayFetch reports whether there is space for missing records.
+	MayFetch() bool
+}
+
+// Config configures a Trail. All fields except Most and Space are required.
 type Config struct {
 	Store Store
 	// Block makes Failing return an error if the store fails, so that no change is made without a record.
@@ -50,6 +58,7 @@ type Config struct {
 	// Most limits the queue of entries; 65536 if zero.
 	Most   int
 	Logger *slog.Logger
+	Space  Space
 }
 
 const (
@@ -76,8 +85,9 @@ type Trail struct {
 	waiting int
 	// dropping is true from when the queue was full until it is half empty.
 	dropping bool
-	// snapshot is the head of the last restored snapshot. Records up to it can be missing after the last stored one.
-	snapshot audit.Head
+	// skipped is the last record that bypassed the queue, in a restored snapshot or for lack of space. Records up to it
+	// can be missing after the last stored one.
+	skipped audit.Head
 	// failure is the error of the last write, or nil.
 	failure error
 	ended   bool
@@ -126,6 +136,11 @@ func await[T any](t *Trail, done <-chan T, ready func() bool) bool {
 func (t *Trail) Append(before audit.Head, entries []audit.Entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.cfg.Space != nil && t.cfg.Space.SkipRecords() {
+		t.counts.Dropped += uint64(len(entries))
+		t.skipped = entries[len(entries)-1].Head()
+		return
+	}
 	if t.dropping || t.waiting >= t.cfg.Most && !t.awaitSpace() {
 		t.counts.Dropped += uint64(len(entries))
 		return
@@ -153,7 +168,7 @@ func (t *Trail) awaitSpace() bool {
 func (t *Trail) Restored(head audit.Head) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.snapshot = head
+	t.skipped = head
 	t.broadcast()
 }
 
@@ -190,6 +205,19 @@ func (t *Trail) Failing() error {
 		return fmt.Errorf("%w: %w", fault.ErrAudit, t.failure)
 	case t.waiting > t.cfg.Most/2:
 		return fmt.Errorf("%w: it is slow, and %d records wait", fault.ErrAudit, t.waiting)
+	}
+	return nil
+}
+
+// Warnings returns what an operator should know about the audit files.
+func (t *Trail) Warnings() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.failure != nil:
+		return []string{fmt.Sprintf("audit records cannot be written (%v): free space, or check the disk", t.failure)}
+	case t.waiting > t.cfg.Most/2:
+		return []string{fmt.Sprintf("%d audit records are waiting to be written: check the disk's speed", t.waiting)}
 	}
 	return nil
 }

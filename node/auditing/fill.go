@@ -51,20 +51,23 @@ func (t *Trail) missing() []audit.Gap {
 	})
 }
 
-// gaps returns all gaps in the store, the newest first. The first one can be after its last record, because of a snapshot.
+// gaps returns all gaps in the store, the newest first. The first one can be after its last record.
 func (t *Trail) gaps() []audit.Gap {
 	t.mu.Lock()
-	snapshot := t.snapshot
+	skipped := t.skipped
 	t.mu.Unlock()
 	found := t.cfg.Store.Gaps() // without the lock, as the store can be waiting for the disk
-	if head := t.cfg.Store.Head(); head.Sequence < snapshot.Sequence {
-		found = slices.Insert(found, 0, audit.Gap{From: head.Sequence + 1, To: snapshot.Sequence, Last: snapshot.Hash})
+	if head := t.cfg.Store.Head(); head.Sequence < skipped.Sequence {
+		found = slices.Insert(found, 0, audit.Gap{From: head.Sequence + 1, To: skipped.Sequence, Last: skipped.Hash})
 	}
 	return found
 }
 
 // fillGap asks the other nodes for the end of a gap, in random order, until one has it. It returns false if none has.
 func (t *Trail) fillGap(ctx context.Context, g audit.Gap) bool {
+	if t.cfg.Space != nil && !t.cfg.Space.MayFetch() {
+		return false
+	}
 	peers := t.cfg.Peers()
 	answered := 0
 	for _, i := range rand.Perm(len(peers)) { //nolint:gosec // it need not be secret
@@ -82,7 +85,7 @@ func (t *Trail) fillGap(ctx context.Context, g audit.Gap) bool {
 			return t.filled(id, c)
 		}
 	}
-	if answered == len(peers) {
+	if answered == len(peers) && !t.forget(ctx, peers, g) {
 		t.cfg.Logger.Error("audit records are missing here, and no other member has them", "from", g.From, "to", g.To)
 		t.mu.Lock()
 		t.unfilled[g.To] = time.Now()

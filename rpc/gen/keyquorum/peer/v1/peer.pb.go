@@ -185,9 +185,11 @@ type NodeStatusResponse struct {
 	// Ids of the master keys that the node holds, the newest last.
 	MasterKeys []uint32 `protobuf:"varint,30,rep,packed,name=master_keys,json=masterKeys,proto3" json:"master_keys,omitempty"`
 	// The node never votes.
-	Replica       bool `protobuf:"varint,31,opt,name=replica,proto3" json:"replica,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Replica bool `protobuf:"varint,31,opt,name=replica,proto3" json:"replica,omitempty"`
+	// The node's free disk space is below its reserve.
+	BelowDiskReserve bool `protobuf:"varint,40,opt,name=below_disk_reserve,json=belowDiskReserve,proto3" json:"below_disk_reserve,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -272,6 +274,13 @@ func (x *NodeStatusResponse) GetMasterKeys() []uint32 {
 func (x *NodeStatusResponse) GetReplica() bool {
 	if x != nil {
 		return x.Replica
+	}
+	return false
+}
+
+func (x *NodeStatusResponse) GetBelowDiskReserve() bool {
+	if x != nil {
+		return x.BelowDiskReserve
 	}
 	return false
 }
@@ -889,7 +898,7 @@ const file_keyquorum_peer_v1_peer_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"carried_ns\x18\x03 \x01(\x03R\tcarriedNs\"\x13\n" +
-	"\x11NodeStatusRequest\"\x86\x02\n" +
+	"\x11NodeStatusRequest\"\xb4\x02\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -900,7 +909,8 @@ const file_keyquorum_peer_v1_peer_proto_rawDesc = "" +
 	"\runfit_to_lead\x18\x14 \x01(\tR\vunfitToLead\x12\x1f\n" +
 	"\vmaster_keys\x18\x1e \x03(\rR\n" +
 	"masterKeys\x12\x18\n" +
-	"\areplica\x18\x1f \x01(\bR\areplica\"X\n" +
+	"\areplica\x18\x1f \x01(\bR\areplica\x12,\n" +
+	"\x12below_disk_reserve\x18( \x01(\bR\x10belowDiskReserve\"X\n" +
 	"\vTickRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06waited\x18\x02 \x01(\bR\x06waited\x12\x18\n" +
