@@ -11,13 +11,17 @@ import (
 // auditDisk stores a machine's audit records for one process. Writes fail once the process has died.
 type auditDisk struct {
 	*auditing.Memory
-	life *life
+	life   *life
+	volume *volume
 }
 
 // Append implements auditing.Store.
 func (a auditDisk) Append(before audit.Head, entries []audit.Entry) error {
 	if a.life.dead.Load() {
 		return errDied
+	}
+	if !a.volume.allocate(len(entries)) {
+		return errNoSpace
 	}
 	return a.Memory.Append(before, entries)
 }
@@ -26,6 +30,9 @@ func (a auditDisk) Append(before audit.Head, entries []audit.Entry) error {
 func (a auditDisk) Fill(before audit.Head, entries []audit.Entry) error {
 	if a.life.dead.Load() {
 		return errDied
+	}
+	if !a.volume.allocate(len(entries)) {
+		return errNoSpace
 	}
 	return a.Memory.Fill(before, entries)
 }

@@ -76,7 +76,7 @@ func (w *World) carryOut(s Step) string {
 		Holding: w.holding, Slow: w.slow, Resets: w.resets, Messages: w.messages,
 		Pause: w.pause, WallJump: w.wallJump, Rate: w.rate,
 		Transfer: w.transfer, Restart: w.restart, Replace: w.replace, Wipe: w.wipe, Lag: w.lag,
-		DiskHang: w.diskHang, DiskFail: w.diskFail, ExpiryStorm: w.expiryStorm,
+		DiskHang: w.diskHang, DiskFail: w.diskFail, DiskFill: w.diskFill, ExpiryStorm: w.expiryStorm,
 		Comeback: w.comeback, Port: w.port, Stall: w.stall, Rot: w.rot, Misread: w.misread, PutBack: w.putBack,
 		Rollout: w.rollout, Readdress: w.readdress, ClocksOff: w.clocksOff,
 		AppPause: w.appPause, AppMove: w.appMove, AppRestart: w.appRestart,

@@ -33,6 +33,7 @@ type member struct {
 	disk  *disk
 	// audit has the audit records. It is replaced when the disk is wiped.
 	audit  *auditing.Memory
+	volume volume
 	clocks *clocks
 	// replica is set for members that never vote.
 	replica bool
@@ -188,9 +189,12 @@ func (m *member) open(name string) (*life, error) {
 		ID: l.id, RPCAddress: m.address() + ":7400", RaftAddress: m.address() + ":7401",
 		Dial: w.net.Dialer(m.address()), Discovery: discovery{m},
 		Logs: watched, Stable: watched, Snapshots: shelf{l.mount},
-		Audit: auditDisk{m.audit, l}, Keyring: w.keyring, Timing: timing.Timing{Drain: 2 * time.Second},
+		Audit: auditDisk{m.audit, l, &m.volume}, Keyring: w.keyring, Timing: timing.Timing{Drain: 2 * time.Second},
 		Wall: m.clocks.Wall, Mono: m.clocks.Mono, Logger: w.log, Halted: halted,
 		WrapTransport: func(inner raftnet.Inner) raftnet.Inner { return w.injector.wrap(l.id, w.random("wire "+name), inner) },
+	}
+	if w.plan.Before.Fault == DiskFill {
+		cfg.Disk = &m.volume
 	}
 	var err error
 	if cfg.RPCListener, err = w.net.Listen(cfg.RPCAddress); err != nil {

@@ -36,6 +36,7 @@ const (
 	Lag          Fault = "lag"           // a member falls so far behind that it needs a snapshot
 	DiskHang     Fault = "disk-hang"     // disk writes block
 	DiskFail     Fault = "disk-fail"     // disk writes fail
+	DiskFill     Fault = "disk-fill"     // audit records fill the disks of some voters, before the callers start
 	ExpiryStorm  Fault = "expiry-storm"  // many tokens expire in the same second
 	Port         Fault = "port"          // a firewall blocks one port of one member
 	Stall        Fault = "stall"         // a snapshot transfer stalls, and its sender is disconnected or frozen
@@ -218,9 +219,13 @@ func (p *Plan) extend(seed uint64, opts Options) {
 	}
 	// ClocksOff comes before them, and the planner knows no applications.
 	p.Steps = slices.DeleteFunc(p.Steps, func(s Step) bool { return s.Fault == ClocksOff || slices.Contains(appFaults, s.Fault) })
+	p.Steps = slices.DeleteFunc(p.Steps, func(s Step) bool { return s.Fault == DiskFill })
 	p.troubleApps(seed, wanted)
 	if wanted(ClocksOff) {
 		p.clocksOff(source(seed, "clocks"), len(opts.Faults) > 0)
+	}
+	if wanted(DiskFill) {
+		p.fillDisks(seed, len(opts.Faults) > 0)
 	}
 	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Compare(a.At, b.At) })
 }
@@ -327,6 +332,7 @@ var odds = []struct {
 	{Rollout, 0, ""},       // added by extend
 	{Readdress, 0, ""},
 	{ClocksOff, 0, ""},
+	{DiskFill, 0, ""},
 	{AppPause, 0, ""}, // added by extend
 	{AppMove, 0, ""},
 	{AppRestart, 0, ""},
@@ -337,7 +343,7 @@ var appFaults = []Fault{AppPause, AppMove, AppRestart}
 
 // Drawn returns the faults that a plan can have without a request for them.
 func Drawn() []Fault {
-	drawn := append([]Fault{Restart, Port, Rot, Stall, Misread, Rollout, Readdress, ClocksOff}, appFaults...)
+	drawn := append([]Fault{Restart, Port, Rot, Stall, Misread, Rollout, Readdress, ClocksOff, DiskFill}, appFaults...)
 	for _, o := range odds {
 		if o.weight > 0 {
 			drawn = append(drawn, o.fault)
