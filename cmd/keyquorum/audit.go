@@ -20,10 +20,10 @@ type recordsCommand struct {
 	From   uint64 `percall:"" placeholder:"1" help:"The first record to show. Default: the last ten, or all that match a filter."`
 	Follow bool   `percall:"" help:"Also show new records as they come."`
 
-	User  string   `percall:"" placeholder:"USER" help:"Show only the records of this user."`
-	Kind  []string `percall:"" placeholder:"KIND" help:"Show only these kinds, such as REVOKED, comma-separated."`
-	Since string   `percall:"" placeholder:"TIME" help:"Show only records from this time on: 2h (ago), 2026-01-31 (UTC) or 2026-01-31T09:00:00Z."`
-	Until string   `percall:"" placeholder:"TIME" help:"Show only records before this time."`
+	User  string   `percall:"" nonempty:"" placeholder:"USER" help:"Show only the records of this user."`
+	Kind  []string `percall:"" nonempty:"" placeholder:"KIND" help:"Show only these kinds, such as REVOKED, comma-separated."`
+	Since string   `percall:"" nonempty:"" placeholder:"TIME" help:"Show only records from this time on: 2h (ago), 2026-01-31 (UTC) or 2026-01-31T09:00:00Z."`
+	Until string   `percall:"" nonempty:"" placeholder:"TIME" help:"Show only records before this time."`
 
 	cli.Cluster
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -60,7 +61,7 @@ func (k *keeper) List(_ context.Context, r *v1.AuditServiceListRequest) (*v1.Aud
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	from := min(int(r.GetFrom())-1, len(k.chain))
-	upTo := min(from+int(r.GetPageSize()), len(k.chain))
+	upTo := min(from+cmp.Or(int(r.GetPageSize()), 3), len(k.chain))
 	found := k.chain[from:upTo]
 	if len(found) == 0 && k.next != nil {
 		k.chain = k.next

@@ -4,6 +4,7 @@
 // A command is a struct. Its fields are its arguments and flags, described by tags as in kong; Run does the work. A command that sends
 // requests to a cluster embeds Cluster. The fields have these tags besides kong's:
 //
+//   - nonempty: an empty value, such as that of an unset shell variable, is refused.
 //   - percall: only the command line can set the flag, not the environment or the settings file.
 //   - oneof: the accepted values, comma-separated.
 //   - form: the format of a text: "node" for a node's address, "hostport", "host", or "bytes" for a size.

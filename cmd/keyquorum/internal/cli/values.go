@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -106,6 +107,9 @@ func setNumber(field reflect.Value, text string, tag *kong.Tag) error {
 
 // accept returns the text as a command gets it, or an error if it is not what the field's tags accept.
 func accept(text string, tag *kong.Tag) (string, error) {
+	if tag.Has("nonempty") && text == "" {
+		return "", errors.New("must not be empty: give a value, or leave the flag out")
+	}
 	if tag.Has("oneof") {
 		all := strings.Split(tag.Get("oneof"), ",")
 		at := slices.IndexFunc(all, func(one string) bool { return sameName(one, strings.TrimSpace(text)) })
