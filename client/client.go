@@ -56,7 +56,8 @@ type Config struct {
 	// they are treated like other requests.
 	Preflight http.Handler
 	// Logger gets the calls to the cluster that fail, as in an outage or with an expired API token: at most one line of
-	// each kind in 10 s, and never a token. Users' invalid tokens are not logged. If it is nil, nothing is.
+	// each kind in 10 s, and never a token. Users' invalid tokens are not logged. It also gets the reason when the
+	// client cannot use its cache. If it is nil, nothing is logged.
 	Logger *slog.Logger
 	// Refuse responds to the requests that Require, Identify and Optional refuse. The status is 401 without a valid
 	// token, 400 for ambiguous credentials, and 503 if the token cannot be verified now. The headers for the status are
@@ -97,8 +98,9 @@ func New(cfg Config) (*Client, error) {
 	}
 	cfg.APIToken = "" // so that no printed Client has it
 	memory := newMemory(nodes, max(0, cmp.Or(cfg.MaxKept, 1<<16)))
+	memory.log = newFailureLog(cfg.Logger)
 	batcher := &batcher{nodes: nodes, audience: cfg.Audience, callerID: memory.callerID}
-	return &Client{cfg, nodes, memory, batcher, newFailureLog(cfg.Logger)}, nil
+	return &Client{cfg, nodes, memory, batcher, memory.log}, nil
 }
 
 // check returns all that is wrong with the fields that rpcclient does not know by their names.

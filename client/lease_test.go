@@ -163,7 +163,9 @@ func TestAClientBehindALoadBalancerStopsAsking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
 		m := newMemory(nodeOf(t, func(req *v1.FollowRequest) *v1.FollowResponse {
-			asked++
+			if !req.GetGoodbye() {
+				asked++
+			}
 			res := &v1.FollowResponse{Through: 7, Time: timestamppb.Now(), ClusterId: "c", NodeId: fmt.Sprint("n", rand.IntN(2))}
 			if res.GetNodeId() == req.GetNodeId() {
 				res.Lease = durationpb.New(2 * time.Second)

@@ -18,12 +18,19 @@ const logInterval = 10 * time.Second
 type failureLog struct {
 	logger                       *slog.Logger
 	unavailable, invalid, denied rate.Sometimes
+	uncached                     rate.Sometimes
 }
 
 func newFailureLog(logger *slog.Logger) *failureLog {
 	l := &failureLog{logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
 	l.unavailable.Interval, l.invalid.Interval, l.denied.Interval = logInterval, logInterval, logInterval
+	l.uncached.Interval = logInterval
 	return l
+}
+
+// notCaching logs why nodes have to verify every token.
+func (l *failureLog) notCaching(reason string) {
+	l.uncached.Do(func() { l.logger.Warn("keyquorum: verifications are not cached", "reason", reason) })
 }
 
 // record logs err if an operator may have to act, and returns it.

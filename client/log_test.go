@@ -25,7 +25,7 @@ func (code failingNode) RoundTrip(*http.Request) (*http.Response, error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Keyquorum-Request-Id", "1")
 	w.WriteHeader(http.StatusBadRequest)
-	w.WriteString(`{"code":"`+string(code)+`","message":"the reason"}`)
+	w.WriteString(`{"code":"` + string(code) + `","message":"the reason"}`)
 	return w.Result(), nil
 }
 

@@ -20,6 +20,7 @@ type endedKeys struct {
 type EndedKey struct {
 	Position uint64
 	ID       KeyID
+	User     string
 }
 
 // add adds the keys of a batch of entries. If all is not 0, any key can have ended up to that position.
@@ -67,7 +68,7 @@ func (s *Session) Until(k *Key, mode Mode) int64 {
 func (d *draft) revoked(s *Session) {
 	for _, k := range []*Key{&s.Active, s.Old} {
 		if k != nil {
-			d.ended = append(d.ended, EndedKey{d.position, k.ID})
+			d.ended = append(d.ended, EndedKey{d.position, k.ID, s.User()})
 		}
 	}
 }
@@ -85,7 +86,7 @@ func (d *draft) endEarly(old, now *Session) {
 			}
 		}
 		if until*1000 > d.now {
-			d.ended = append(d.ended, EndedKey{d.position, k.ID})
+			d.ended = append(d.ended, EndedKey{d.position, k.ID, old.User()})
 		}
 	}
 }

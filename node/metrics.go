@@ -21,6 +21,7 @@ type metrics struct {
 	surplus         prometheus.Counter
 	rounds          *prometheus.HistogramVec
 	settled         *prometheus.HistogramVec
+	slow            slowRevocations
 	rewrapped       prometheus.Counter
 }
 
@@ -46,6 +47,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 			Name: "keyquorum_revocation_seconds", Help: "Time until revocations were final, by outcome: all nodes applied them, or the state of a silent node expired.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30},
 		}, []string{"outcome"}),
+		slow:            newSlowRevocations(factory),
 		rotations:       counter("keyquorum_rotations_total", "Keys that this node rotated as the leader because a token had expired."),
 		deleted:         counter("keyquorum_old_keys_deleted_total", "Old keys that this node deleted as the leader because their last token had expired."),
 		expiredSessions: counter("keyquorum_sessions_expired_total", "Sessions that this node ended as the leader because their last token had expired."),
@@ -78,6 +80,7 @@ func (n *Node) watchMetrics() {
 		{"keyquorum_keys", "Keys of all sessions.", func() float64 { return float64(n.fsm.View().KeyCount()) }},
 		{"keyquorum_revision", "Revision of the state.", func() float64 { return float64(n.fsm.View().Revision()) }},
 		{"keyquorum_lease_callers", "Callers that verify tokens from their own memory because this node lets them.", func() float64 { return float64(n.leases.Callers()) }},
+		{"keyquorum_lease_holders_pending", "Lease holders that have yet to acknowledge an ended key.", n.pendingHolders},
 		{"keyquorum_ready", "1 while this node is ready.", func() float64 { return boolValue(n.Ready() == nil) }},
 		{"keyquorum_staleness_seconds", "Maximum age of this node's state; -1 if it is unknown.", n.staleness},
 		{"keyquorum_clock_known", "1 while this node knows the cluster's time.", func() float64 { _, known := n.clock.Now(); return boolValue(known) }},

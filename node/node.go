@@ -179,16 +179,8 @@ func (n *Node) build() {
 		Fit: n.fitToLead, HandOver: n.raft.HandOver, Logger: n.log,
 	})
 	n.timing = &timing.Monitor{Timing: n.cfg.Timing, Self: n.cfg.ID, View: n.fsm.View, Voters: n.raft.Voters, RoundTrips: n.clock.RoundTrips, Logger: n.log}
-	n.leases = leases.New(leases.Config{
-		Self: n.cfg.ID, State: n.fsm.State, Ended: n.fsm.EndedAfter, Age: n.freshness.Age, Mono: n.cfg.Mono,
-		Now: func() (time.Time, bool) {
-			last, ever := n.logTime.Last()
-			return last.Add(n.clock.Uncertainty()), ever
-		},
-		Reading: n.reading, Stable: n.cfg.Stable, Logger: n.log,
-	})
 	tokens := keys.New(keys.Config{
-		Node: n.cfg.Name, Leader: leader, Reading: n.reading, State: n.fsm.State, Freshness: n.freshness, Settle: n.settle, Keyring: ring,
+		Node: n.cfg.Name, Leader: leader, Reading: n.reading, State: n.fsm.State, Freshness: n.freshness, Settler: settler{n}, Keyring: ring,
 		Propose: n.propose, Keep: n.leases.Keep, Now: n.clock.Now, Last: n.logTime.Last, Uncertainty: n.clock.Uncertainty, Logger: n.log, Unconfirmed: n.raft.Unconfirmed,
 		Surplus: func(sessions int) { n.metrics.surplus.Add(float64(sessions)) },
 	})
@@ -220,20 +212,22 @@ func (n *Node) buildFreshness() {
 		},
 	})
 	service.Same = n.divergence.Same
-	service.Settle = func(ctx context.Context, position uint64) uint64 { return n.leases.Settle(ctx, position) }
 	n.freshness = freshness.New(freshness.Config{
 		State: n.fsm.State, Wait: n.fsm.Wait, Tick: service.RequestTick, Mono: n.cfg.Mono, Wall: n.cfg.Wall, Observe: n.metrics.round, Logger: n.log,
 	})
+	n.leases = leases.New(leases.Config{
+		Self: n.cfg.ID, State: n.fsm.State, Ended: n.fsm.EndedAfter, Age: n.freshness.Age, Mono: n.cfg.Mono,
+		Now: func() (time.Time, bool) {
+			last, ever := n.logTime.Last()
+			return last.Add(n.clock.Uncertainty()), ever
+		},
+		Reading: n.reading, Stable: n.cfg.Stable, Logger: n.log,
+	})
+	service.Settle, service.Holders = n.leases.Settle, n.leases
 	n.revocation = revocation.New(revocation.Config{
 		State: n.fsm.State, Mono: n.cfg.Mono, Heard: n.lastHeard, Propose: n.raft.Propose,
 		CommitNow: n.ticks.CommitNow, Leading: n.leading.Load, Origin: n.origin(), Logger: n.log,
-		Applied: func(ctx context.Context, m fsm.Member, position uint64) (uint64, error) {
-			if n.ticks.Ended(m.ID) {
-				return position, nil
-			}
-			res, err := service.RequestApplied(ctx, m, &peerv1.AppliedRequest{Position: position})
-			return res.GetPosition(), err
-		},
+		Nodes: service, Goodbyes: n.ticks,
 	})
 	n.Services.Freshness, n.goodbye = service, service.Goodbye
 }
@@ -322,22 +316,6 @@ func (n *Node) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 		}
 	}
 	return n.raft.Propose(ctx, cmd)
-}
-
-// settle waits until what a write did holds on all nodes. It returns how many have applied it, and how many did not say so and had
-// to be waited for until they could not be fresh any more.
-func (n *Node) settle(ctx context.Context, res fsm.Result) (applied, expired int, err error) {
-	begun := n.cfg.Mono()
-	f, err := n.revocation.Settle(ctx, res)
-	if err != nil {
-		return 0, 0, err
-	}
-	took := n.cfg.Mono() - begun
-	n.metrics.settle(took, f)
-	if f.Expired > 0 {
-		n.log.Info("a revocation had to wait until nodes could not be fresh any more", "nodes", f.Expired, "took", took)
-	}
-	return f.Applied, f.Expired, nil
 }
 
 // addresses finds members' Raft addresses: where a member itself says that it is now, by discovery; else in its

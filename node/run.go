@@ -41,6 +41,7 @@ func (n *Node) Run(ctx context.Context) error {
 	start("ticks", n.ticks.Run)
 	start("freshness", n.freshness.Run)
 	start("revocation", n.revocation.Run)
+	start("leases", func(ctx context.Context) error { n.leases.Watch(ctx, n.fsm); return nil })
 	start("divergence", n.divergence.Run)
 	start("audit", n.trail.Run)
 	start("audit retention", func(ctx context.Context) error { return n.trail.Expire(ctx, n.clock) })

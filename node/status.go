@@ -57,6 +57,7 @@ func (c *cluster) Status(context.Context, *v1.StatusRequest) (*v1.StatusResponse
 	if err := n.writable(); err != nil {
 		res.WritesRefusedBecause = err.Error()
 	}
+	res.LeaseHolders, res.LeaseHoldersTotal = n.leaseHolders()
 	res.Warnings = n.warnings()
 	return res, nil
 }

@@ -180,7 +180,7 @@ func (n *fakeNode) RevokeEverybody(context.Context, *v1.RevokeEverybodyRequest) 
 	return reply(n, func() *v1.RevokeEverybodyResponse {
 		ended := n.end(func(*v1.Session) bool { return true })
 		return &v1.RevokeEverybodyResponse{Sessions: uint64(ended), Revision: n.revision, Finality: &v1.Finality{
-			AppliedNodes: 3, Took: durationpb.New(4 * time.Millisecond),
+			AppliedNodes: 3, Took: durationpb.New(4 * time.Millisecond), WaitedFor: new("node n2"),
 		}}
 	})
 }

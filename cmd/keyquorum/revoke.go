@@ -53,7 +53,7 @@ func (c *revokeCommand) revoke(ctx context.Context, s *cli.Session) (*v1.RevokeR
 		return c.Client.Revoke(ctx, &v1.RevokeRequest{User: c.User})
 	}
 	sum := new(v1.RevokeResponse)
-	var notes []string
+	var notes, waited []string
 	var took time.Duration
 	err := eachSession(s, c.Session, func(session string) error {
 		res, err := c.Client.Revoke(ctx, &v1.RevokeRequest{User: c.User, Session: &session})
@@ -63,9 +63,15 @@ func (c *revokeCommand) revoke(ctx context.Context, s *cli.Session) (*v1.RevokeR
 		}
 		sum.Sessions += res.GetSessions()
 		took += res.GetFinality().GetTook().AsDuration()
+		if whom := res.GetFinality().GetWaitedFor(); whom != "" && !slices.Contains(waited, whom) {
+			waited = append(waited, whom)
+		}
 		// A node that has applied the last revocation has applied all of them.
 		if sum.Revision, sum.Finality = res.GetRevision(), res.GetFinality(); sum.GetFinality() != nil {
 			sum.Finality.Took = durationpb.New(took)
+			if waited != nil {
+				sum.Finality.WaitedFor = new(strings.Join(waited, ", "))
+			}
 		}
 		return err
 	})
@@ -107,4 +113,7 @@ func printEnded(out *cli.Printer, whose string, sessions uint64, f *v1.Finality)
 	}
 	out.Printf("%s: %d %s ended; applied by %d of %d nodes in %s%s\n", whose, sessions, what,
 		f.GetAppliedNodes(), f.GetAppliedNodes()+f.GetExpiredNodes(), staleness(f.GetTook()), others)
+	if f.GetWaitedFor() != "" {
+		out.Printf("waited for %s\n", f.GetWaitedFor())
+	}
 }

@@ -14,7 +14,7 @@ func TestCommandsPrintWhatTheyChanged(t *testing.T) {
 		{"rotate alice", "alice: rotated; the new key is 2-k\n"},
 		{"revoke alice", "alice: 1 session ended; applied by 3 of 5 nodes in 6.25s; the others do not verify until they have it\n"},
 		{"revoke alice", "alice: 0 sessions ended; applied by 3 of 5 nodes in 6.25s; the others do not verify until they have it\n"},
-		{"revoke --everybody", "all users: 0 sessions ended; applied by 3 of 3 nodes in 4ms\n"},
+		{"revoke --everybody", "all users: 0 sessions ended; applied by 3 of 3 nodes in 4ms\nwaited for node n2\n"},
 	} {
 		if r := sh.must(0, strings.Fields(c[0])...); r.out != c[1] {
 			t.Errorf("%s: %q", c[0], r.out)

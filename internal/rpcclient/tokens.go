@@ -83,3 +83,16 @@ func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest)
 	c.followed.Store(n)
 	return res, n.address, nil
 }
+
+// Goodbye returns a caller's leases to the node with the address, even if that node has failed lately. It returns the
+// id of the node that responded, which behind a load balancer can be any; empty if none did.
+func (c *Client) Goodbye(ctx context.Context, address string, callerID []byte) (nodeID string) {
+	for _, n := range c.roster.Load().all {
+		if n.address == address {
+			req := &v1.FollowRequest{CallerId: callerID, Goodbye: true}
+			res, _ := send(ctx, c, operation{"Follow", repeatable, following}, n, req, (*node).Follow)
+			return res.GetNodeId()
+		}
+	}
+	return ""
+}

@@ -26,8 +26,15 @@ type Service struct {
 	// Settle waits until no caller uses a verdict that an entry through the position has ended, and returns the position for which that
 	// holds.
 	Settle func(ctx context.Context, position uint64) uint64
+	// Holders answers requests that ask for a report; nil to use Settle for those too.
+	Holders Holders
 	// Same reports whether this node's state at a position has the digest, or one of the two is not known.
 	Same func(position, digest uint64) bool
+}
+
+// Holders reports which users' logouts still wait for lease holders. leases.Book implements it.
+type Holders interface {
+	Report(ctx context.Context, position uint64) (done, through uint64, pending []*peerv1.PendingUser)
 }
 
 var _ peerv1connect.FreshnessServiceHandler = (*Service)(nil)
@@ -57,7 +64,11 @@ func (s *Service) Applied(ctx context.Context, req *peerv1.AppliedRequest) (*pee
 	}
 	s.Same(req.GetPosition(), req.GetDigest()) // if they differ, this node asks the others as well
 	res := &peerv1.AppliedResponse{NodeId: s.Self, Digest: s.FSM.Digest(req.GetPosition())}
-	if err == nil && req.GetDigest() == 0 {
+	switch {
+	case err != nil, req.GetDigest() != 0:
+	case req.GetReport() && s.Holders != nil:
+		res.Position, res.ReportedThrough, res.Pending = s.Holders.Report(bounded, req.GetPosition())
+	default:
 		res.Position = s.Settle(bounded, req.GetPosition())
 	}
 	return res, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/secret"
 	"github.com/keyquorum/keyquorum/rpc"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // Keyring makes and opens sealed keys. seal.Keyring is one.
@@ -27,6 +28,20 @@ type Freshness interface {
 	Round(ctx context.Context, urgent bool) error
 }
 
+// Settler waits until a revocation is final.
+type Settler interface {
+	// Settle waits until nobody accepts a key of the user that ended up to res. The empty user stands for all users.
+	Settle(ctx context.Context, res fsm.Result, user string) (*v1.Finality, error)
+}
+
+// settleFunc adapts Config.Settle.
+type settleFunc func(context.Context, fsm.Result) (applied, expired int, err error)
+
+func (f settleFunc) Settle(ctx context.Context, res fsm.Result, _ string) (*v1.Finality, error) {
+	applied, expired, err := f(ctx, res)
+	return &v1.Finality{AppliedNodes: uint32(applied), ExpiredNodes: uint32(expired)}, err
+}
+
 // Config configures a Service. Fields without a stated default are required.
 type Config struct {
 	// Node is the node's name, which is in the headers of answers.
@@ -39,8 +54,10 @@ type Config struct {
 	State     func() *fsm.State
 	Freshness Freshness
 	// Settle waits until all nodes have applied a Revoke, or are too old to verify. It returns how many nodes have
-	// applied it, and how many have not.
-	Settle  func(context.Context, fsm.Result) (applied, expired int, err error)
+	// applied it, and how many have not. It is used only if Settler is nil.
+	Settle func(context.Context, fsm.Result) (applied, expired int, err error)
+	// Settler replaces Settle, and waits only for what concerns the user; optional.
+	Settler Settler
 	Keyring Keyring
 	// Keep notes that a caller can keep its verdict on a key, by a state at the position. It returns false if the caller must not:
 	// leases.Book.Keep.
@@ -83,6 +100,9 @@ const maxRevocations = 512
 // New makes a Service.
 func New(cfg Config) *Service {
 	waiters := cmp.Or(cfg.MaxWaiters, 1024)
+	if cfg.Settler == nil {
+		cfg.Settler = settleFunc(cfg.Settle)
+	}
 	if cfg.Surplus == nil {
 		cfg.Surplus = func(int) {}
 	}

@@ -45,10 +45,11 @@ func (s *Service) revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.Revoke
 	if err := refuseAPIToken(req.GetUser(), s.view()); err != nil {
 		return nil, err
 	}
-	var op fsm.Op = fsm.Revoke{User: req.GetUser(), Session: req.GetSession(), Unnamed: req.GetUnnamed()}
+	user := req.GetUser()
+	var op fsm.Op = fsm.Revoke{User: user, Session: req.GetSession(), Unnamed: req.GetUnnamed()}
 	if req.Token != nil {
 		var err error
-		if op, err = s.logout(ctx, req.GetToken()); err != nil {
+		if op, user, err = s.logout(ctx, req.GetToken()); err != nil {
 			return nil, err
 		}
 		if op == nil {
@@ -57,7 +58,7 @@ func (s *Service) revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.Revoke
 			}, nil
 		}
 	}
-	res, finality, err := s.end(ctx, op)
+	res, finality, err := s.end(ctx, op, user)
 	if err != nil {
 		return nil, err
 	}
@@ -71,24 +72,25 @@ func (s *Service) revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.Revoke
 // logout returns the operation that ends the session of a token; nil if the token is forged. The token's dates do not matter: who logs
 // out with an expired token wants to be logged out as well. If the session no longer has the token's key, there is nothing to end, but
 // an earlier call can have ended it and not have returned. So the operation is one to wait for.
-func (s *Service) logout(ctx context.Context, raw string) (fsm.Op, error) {
-	op, err := s.sessionOf(reading{view: s.view()}, raw)
+// logout also returns the user that the token names.
+func (s *Service) logout(ctx context.Context, raw string) (fsm.Op, string, error) {
+	op, user, err := s.sessionOf(reading{view: s.view()}, raw)
 	if !errors.Is(err, errAhead) {
-		return op, err
+		return op, user, err
 	}
 	// The token is newer than the state, or forged, or another cluster's.
 	if err := s.round(ctx, false); err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	from, err := s.readAfterRound(v1.VerifyRequest_BOUNDED)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	return s.sessionOf(from, raw)
 }
 
 // sessionOf is logout with the keys of one state.
-func (s *Service) sessionOf(from reading, raw string) (fsm.Op, error) {
+func (s *Service) sessionOf(from reading, raw string) (fsm.Op, string, error) {
 	var op fsm.Revoke
 	var opened *secret.Key
 	defer func() { opened.Wipe() }()
@@ -103,19 +105,19 @@ func (s *Service) sessionOf(from reading, raw string) (fsm.Op, error) {
 	})
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, "", err
 	case reason == token.NotYetValid:
-		return op, nil
+		return op, op.User, nil
 	case reason == token.KeyNotFound:
-		return fsm.Tick{}, nil
+		return fsm.Tick{}, op.User, nil
 	}
-	return nil, nil //nolint:nilnil // there is nothing to do
+	return nil, "", nil // there is nothing to do
 }
 
 // RevokeEverybody ends all sessions of all users. It returns once no node accepts a token of them.
 func (s *Service) RevokeEverybody(ctx context.Context, req *v1.RevokeEverybodyRequest) (*v1.RevokeEverybodyResponse, error) {
 	return rpc.AtLeader(ctx, s.cfg.Leader, req, func(ctx context.Context, _ *v1.RevokeEverybodyRequest) (*v1.RevokeEverybodyResponse, error) {
-		res, finality, err := s.end(ctx, fsm.RevokeEverybody{})
+		res, finality, err := s.end(ctx, fsm.RevokeEverybody{}, "")
 		if err != nil {
 			return nil, err
 		}
@@ -125,7 +127,7 @@ func (s *Service) RevokeEverybody(ctx context.Context, req *v1.RevokeEverybodyRe
 
 // end commits a command that ends sessions, and waits until all nodes have applied it. It also waits if no session ended: an earlier
 // call may have ended them, and may have stopped waiting.
-func (s *Service) end(ctx context.Context, op fsm.Op) (fsm.Result, *v1.Finality, error) {
+func (s *Service) end(ctx context.Context, op fsm.Op, user string) (fsm.Result, *v1.Finality, error) {
 	select {
 	case s.revocations <- struct{}{}:
 		defer func() { <-s.revocations }()
@@ -137,13 +139,12 @@ func (s *Service) end(ctx context.Context, op fsm.Op) (fsm.Result, *v1.Finality,
 	if err != nil {
 		return res, nil, err
 	}
-	applied, expired, err := s.cfg.Settle(ctx, res)
+	finality, err := s.cfg.Settler.Settle(ctx, res, user)
 	if err != nil {
 		return res, nil, err
 	}
-	return res, &v1.Finality{
-		AppliedNodes: uint32(applied), ExpiredNodes: uint32(expired), Took: durationpb.New(time.Since(start)),
-	}, nil
+	finality.Took = durationpb.New(time.Since(start))
+	return res, finality, nil
 }
 
 // fewSessions is how many sessions a command can end without taking long to apply.

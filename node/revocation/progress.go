@@ -2,39 +2,76 @@ package revocation
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 )
 
 // retryAfter is the time from a failed request to the next.
 const retryAfter = 50 * time.Millisecond
 
-// requestFunc is the type of Config.Applied.
-type requestFunc = func(ctx context.Context, member fsm.Member, position uint64) (uint64, error)
-
-// progress is how far one member is known to have applied the log. Of all who want to know, one at a time asks the member.
-//
-// What a member has applied once counts also after it restarts or goes back: it is not fresh then until it has caught up.
-type progress struct {
-	mu      sync.Mutex
-	applied uint64
-	asking  bool
-	changed chan struct{} // closed when a request has ended
+// Nodes asks members, including this node, how far they and their lease holders are. freshness.Service implements it.
+type Nodes interface {
+	RequestApplied(ctx context.Context, m fsm.Member, req *peerv1.AppliedRequest) (*peerv1.AppliedResponse, error)
 }
 
-func newProgress() *progress { return &progress{changed: make(chan struct{})} }
+// Goodbyes knows which members have shut down. freshness.Ticks implements it.
+type Goodbyes interface {
+	// Ended reports whether the member has said goodbye to this leader, and asked for no tick since.
+	Ended(member string) bool
+}
 
-// await waits until the member has applied the position; it returns false if ctx ends first.
-func (p *progress) await(ctx context.Context, request requestFunc, member fsm.Member, position uint64) bool {
+// appliedFunc adapts Config.Applied.
+type appliedFunc func(ctx context.Context, member fsm.Member, position uint64) (uint64, error)
+
+func (f appliedFunc) RequestApplied(
+	ctx context.Context, m fsm.Member, req *peerv1.AppliedRequest,
+) (*peerv1.AppliedResponse, error) {
+	position, err := f(ctx, m, req.GetPosition())
+	return &peerv1.AppliedResponse{Position: position}, err
+}
+
+// wait is one revocation's wait for one member.
+type wait struct {
+	member   fsm.Member
+	position uint64
+	user     string // empty for all users
+
+	confirmed bool
+	took      time.Duration
+	holders   []string // the overdue lease holders that it has waited for
+}
+
+// progress is how far one member and its lease holders are known to be. All revocations share one request at a time.
+//
+// What a member has confirmed also counts after it restarts or goes back: it is not fresh then until it has caught up.
+type progress struct {
+	nodes    Nodes
+	goodbyes Goodbyes
+
+	mu sync.Mutex
+	// done is the position through which no revocation has to wait. It never decreases.
+	done uint64
+	// pending is the latest report, by user. It is complete through the position reported, which is 0 for a member
+	// that sends no reports.
+	pending  map[string]*peerv1.PendingUser
+	reported uint64
+	asking   bool
+	changed  chan struct{} // closed when a request has ended
+}
+
+// await waits until the member has confirmed the revocation; it returns false if ctx ends first.
+func (p *progress) await(ctx context.Context, w *wait) bool {
 	for ctx.Err() == nil {
-		reached, turn, changed := p.look(position)
+		reached, turn, changed := p.look(w)
 		switch {
 		case reached:
 			return true
 		case turn:
-			p.request(ctx, request, member, position)
+			p.request(ctx, w)
 		default:
 			select {
 			case <-changed:
@@ -45,18 +82,18 @@ func (p *progress) await(ctx context.Context, request requestFunc, member fsm.Me
 	return false
 }
 
-// reached reports whether the member is known to have applied the position.
-func (p *progress) reached(position uint64) bool {
+// reached reports whether the member has already confirmed the revocation.
+func (p *progress) reached(w *wait) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.applied >= position
+	return p.confirms(w)
 }
 
-// look reports whether the position is applied, and if not, whether the caller has to ask.
-func (p *progress) look(position uint64) (reached, turn bool, changed <-chan struct{}) {
+// look reports whether the revocation is confirmed, and if not, whether the caller has to ask.
+func (p *progress) look(w *wait) (reached, turn bool, changed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.applied >= position {
+	if p.confirms(w) {
 		return true, false, nil
 	}
 	turn = !p.asking
@@ -64,23 +101,61 @@ func (p *progress) look(position uint64) (reached, turn bool, changed <-chan str
 	return false, turn, p.changed
 }
 
-// request asks the member once, and then lets another caller ask: at once after an answer, else after a while.
-func (p *progress) request(ctx context.Context, request requestFunc, member fsm.Member, position uint64) {
-	reached, err := request(ctx, member, position)
-	if err != nil {
-		timer := time.NewTimer(retryAfter)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+// confirms reports whether the wait is over, and otherwise records in w who delays it. The lock is held.
+func (p *progress) confirms(w *wait) bool {
+	if p.done >= w.position {
+		return true
+	}
+	if w.user == "" {
+		for _, pending := range p.pending {
+			w.delayedBy(pending)
 		}
+		return false
+	}
+	own, unknown := w.delayedBy(p.pending[w.user]), w.delayedBy(p.pending[""])
+	return p.reported >= w.position && !own && !unknown
+}
+
+// delayedBy reports whether a pending key ended at or before the revocation, and if so records its holders. Earlier
+// entries count because a retry ends no key itself.
+func (w *wait) delayedBy(pending *peerv1.PendingUser) bool {
+	if pending == nil || pending.GetPosition() > w.position {
+		return false
+	}
+	for _, h := range pending.GetHolders() {
+		if len(w.holders) < maxNamed && !slices.Contains(w.holders, h) {
+			w.holders = append(w.holders, h)
+		}
+	}
+	return true
+}
+
+// request asks the member once, and then lets another caller ask: at once after a response, else after a while.
+func (p *progress) request(ctx context.Context, w *wait) {
+	res, err := p.ask(ctx, w)
+	if err != nil {
+		select {
+		case <-time.After(retryAfter):
+		case <-ctx.Done():
+		}
+		res = nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.asking = false
-	if err == nil {
-		p.applied = max(p.applied, reached)
+	p.asking, p.done, p.reported = false, max(p.done, res.GetPosition()), res.GetReportedThrough()
+	p.pending = make(map[string]*peerv1.PendingUser, len(res.GetPending()))
+	for _, pending := range res.GetPending() {
+		p.pending[pending.GetUser()] = pending
 	}
 	close(p.changed)
 	p.changed = make(chan struct{})
+}
+
+// ask returns the member's response. A member that has said goodbye is not asked: it has no leases out, and its next
+// tick comes after the revocation.
+func (p *progress) ask(ctx context.Context, w *wait) (*peerv1.AppliedResponse, error) {
+	if p.goodbyes != nil && p.goodbyes.Ended(w.member.ID) {
+		return &peerv1.AppliedResponse{Position: w.position}, nil
+	}
+	return p.nodes.RequestApplied(ctx, w.member, &peerv1.AppliedRequest{Position: w.position, Report: true})
 }

@@ -14,7 +14,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -34,8 +33,12 @@ type Config struct {
 	Mono func() time.Duration
 	// Applied returns how far the member has applied the log, with no caller that still uses what was revoked until then, once that is
 	// at least the position. It returns the position also if the member has ended, and will be fresh again only with the position. The
-	// member can be this node.
+	// member can be this node. It is used only if Nodes is nil.
 	Applied func(ctx context.Context, member fsm.Member, position uint64) (uint64, error)
+	// Nodes replaces Applied, and lets a logout skip lease holders of other users; optional.
+	Nodes Nodes
+	// Goodbyes knows the members that have shut down; nil to ask all members.
+	Goodbyes Goodbyes
 	// Heard returns when the member last asked for a tick, or when this node began to lead, if that is later; by Mono. It returns
 	// false if this node does not know, as when it does not lead.
 	Heard func(member string) (at time.Duration, ok bool)
@@ -69,6 +72,9 @@ func New(cfg Config) *Revocation {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	if cfg.Nodes == nil {
+		cfg.Nodes = appliedFunc(cfg.Applied)
+	}
 	return &Revocation{cfg: cfg, seen: make(map[string]time.Duration), members: make(map[string]*progress)}
 }
 
@@ -89,19 +95,42 @@ func (r *Revocation) window() time.Duration {
 // It is called once the entry has been applied here. If ctx ends first, the error wraps fault.ErrOutcomeUnknown: the change was
 // made, and some node may not have it yet.
 func (r *Revocation) Settle(ctx context.Context, res fsm.Result) (Finality, error) {
+	o, err := r.SettleUser(ctx, res, "")
+	return o.Finality, err
+}
+
+// SettleUser is Settle for a logout of one user: it does not wait for lease holders that can only have ended keys of
+// other users. The empty user stands for all users.
+func (r *Revocation) SettleUser(ctx context.Context, res fsm.Result, user string) (Outcome, error) {
 	begun := r.cfg.Mono()
 	deadlines := r.deadlines(res.Verifiers.Members, begun)
 	r.cfg.CommitNow()
 	until, former := r.countedUntil(res.Verifiers.Former, begun)
-	applied, silent := r.awaitAll(ctx, res, deadlines)
-	f := Finality{Applied: applied, Expired: len(res.Verifiers.Members) - applied + former}
-	if applied < len(res.Verifiers.Members) {
-		until = max(until, silent)
+	o := Outcome{Finality: Finality{Expired: former}}
+	if until-begun >= slow {
+		o.SlowNodes = []string{"a recently removed node"}
+	}
+	// Not peers.All: each member has its own deadline, which is needed also if it does not answer.
+	waits := make([]wait, len(deadlines))
+	var all sync.WaitGroup
+	for i, m := range res.Verifiers.Members {
+		w := &waits[i]
+		*w = wait{member: m, position: res.Position, user: user}
+		all.Go(func() {
+			w.confirmed = r.await(ctx, w, deadlines[i])
+			w.took = r.cfg.Mono() - begun
+		})
+	}
+	all.Wait()
+	for i := range waits {
+		if o.add(&waits[i]); !waits[i].confirmed {
+			until = max(until, deadlines[i])
+		}
 	}
 	if !r.pass(ctx, until) {
-		return f, fmt.Errorf("%w: the change was made, but not all nodes are known to have it (%w)", fault.ErrOutcomeUnknown, ctx.Err())
+		return o, fmt.Errorf("%w: the change was made, but not all nodes are known to have it (%w)", fault.ErrOutcomeUnknown, ctx.Err())
 	}
-	return f, nil
+	return o, nil
 }
 
 // deadlines returns when each of the members cannot be fresh any more without the entry. The entry has been applied here, so if a
@@ -118,38 +147,11 @@ func (r *Revocation) deadlines(members []fsm.Member, begun time.Duration) []time
 	return at
 }
 
-// awaitAll returns how many of the members have applied the entry, once each has or its deadline has passed, and the last deadline of
-// the others.
-func (r *Revocation) awaitAll(ctx context.Context, res fsm.Result, deadlines []time.Duration) (applied int, silent time.Duration) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type answer struct {
-		applied  bool
-		deadline time.Duration
-	}
-	silent = math.MinInt64
-	// Not peers.All: each member has its own deadline, which is needed also if it does not answer.
-	answers := make(chan answer)
-	for i, m := range res.Verifiers.Members {
-		go func() {
-			answers <- answer{r.await(ctx, m, res.Position, deadlines[i]), deadlines[i]}
-		}()
-	}
-	for range res.Verifiers.Members {
-		if a := <-answers; a.applied {
-			applied++
-		} else {
-			silent = max(silent, a.deadline)
-		}
-	}
-	return applied, silent
-}
-
 // await reports whether the member has applied the position before its deadline. After the deadline, it does not ask.
-func (r *Revocation) await(ctx context.Context, m fsm.Member, position uint64, deadline time.Duration) bool {
-	p := r.progress(m.ID)
+func (r *Revocation) await(ctx context.Context, w *wait, deadline time.Duration) bool {
+	p := r.progress(w.member.ID)
 	if r.cfg.Mono() > deadline {
-		return p.reached(position)
+		return p.reached(w)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -157,7 +159,7 @@ func (r *Revocation) await(ctx context.Context, m fsm.Member, position uint64, d
 		r.pass(ctx, deadline)
 		cancel()
 	}()
-	return p.await(ctx, r.cfg.Applied, m, position)
+	return p.await(ctx, w)
 }
 
 func (r *Revocation) progress(id string) *progress {
@@ -165,7 +167,7 @@ func (r *Revocation) progress(id string) *progress {
 	defer r.mu.Unlock()
 	p := r.members[id]
 	if p == nil {
-		p = newProgress()
+		p = &progress{nodes: r.cfg.Nodes, goodbyes: r.cfg.Goodbyes, changed: make(chan struct{})}
 		r.members[id] = p
 	}
 	return p

@@ -24,6 +24,8 @@ type service struct {
 	host string
 	// asked counts the verifications that it has sent to nodes, and followed the questions for leases.
 	asked, followed atomic.Int32
+	// follows is the host that got the last verification.
+	follows atomic.Pointer[string]
 }
 
 type roundTrip func(*http.Request) (*http.Response, error)
@@ -38,6 +40,7 @@ func newService(t *testing.T, c *cluster.Cluster, host string) *service {
 		return roundTrip(func(r *http.Request) (*http.Response, error) {
 			if strings.HasSuffix(r.URL.Path, "/Verify") {
 				s.asked.Add(1)
+				s.follows.Store(new(r.URL.Hostname()))
 			}
 			if strings.HasSuffix(r.URL.Path, "/Follow") {
 				s.followed.Add(1)

@@ -40,8 +40,12 @@ type app struct {
 	follows atomic.Pointer[string]
 	// barred is the host of a node that refuses connections; nil for none.
 	barred atomic.Pointer[string]
+	// balanced is set while requests go to the nodes in turn, whichever they are addressed to. turn counts them.
+	balanced atomic.Bool
+	turn     atomic.Int64
 	// remembered counts the tokens that were accepted from memory.
 	remembered atomic.Int64
+	restarting sync.Mutex
 
 	mu      sync.Mutex
 	process *process // nil if none runs
@@ -65,10 +69,13 @@ func (w *World) newApp(host string) *app {
 func (a *app) start() {
 	p := &process{transport: &http.Transport{DialContext: a.world.net.Dialer(a.host), DisableCompression: true}}
 	rate := 0.9 + 0.2*a.rng.Float64()
+	var hosts []string
 	cfg := client.Config{WrapTransport: func(http.RoundTripper) http.RoundTripper {
-		return judge.Answers(&answers{app: a, next: p.transport, rate: rate, rng: rand.New(rand.NewPCG(a.rng.Uint64(), 0))})
+		rng := rand.New(rand.NewPCG(a.rng.Uint64(), 0))
+		return judge.Answers(&answers{app: a, hosts: hosts, next: p.transport, rate: rate, rng: rng})
 	}}
 	for _, m := range a.world.members {
+		hosts = append(hosts, m.host+":7400")
 		cfg.Addrs = append(cfg.Addrs, "http://"+m.host+":7400")
 	}
 	var err error
@@ -92,6 +99,15 @@ func (a *app) stop(crash bool) {
 	}
 	p.Close()
 	p.transport.CloseIdleConnections()
+}
+
+// restart replaces the process, which crashes half of the time, unless another fault is replacing it already.
+func (a *app) restart() {
+	if a.restarting.TryLock() {
+		defer a.restarting.Unlock()
+		a.stop(a.rng.IntN(2) == 0)
+		a.start()
+	}
 }
 
 // handle verifies tokens until the given time: mostly those that were accepted before.
@@ -153,8 +169,9 @@ func (w *World) verifyByApps(user string) {
 
 // answers is the network of an application. Some answers are late.
 type answers struct {
-	app  *app
-	next http.RoundTripper
+	app   *app
+	hosts []string
+	next  http.RoundTripper
 	// rate is that of the application's clock. Go has only one clock here, so leases last longer where the clock is slow, and shorter
 	// where it is fast.
 	rate float64
@@ -168,6 +185,10 @@ func (t *answers) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, &net.OpError{Op: "dial", Err: errors.New("simulated: connection refused")}
 	}
 	r = r.Clone(r.Context())
+	if t.app.balanced.Load() {
+		r.URL.Host = t.hosts[int(t.app.turn.Add(1))%len(t.hosts)]
+		r.Host = r.URL.Host
+	}
 	r.Header.Del("Accept-Encoding")
 	res, err := t.next.RoundTrip(r)
 	if err != nil {
@@ -253,10 +274,19 @@ func (w *World) appMove(s Step) string {
 	})
 }
 
+// appBalanced ends with a restart, as the client would not try caching again for the rest of the run.
+func (w *World) appBalanced(s Step) string {
+	return w.ofApp(s, func(a *app) {
+		a.balanced.Store(true)
+		w.sleep(s.For)
+		a.balanced.Store(false)
+		a.restart()
+	})
+}
+
 func (w *World) appRestart(s Step) string {
 	return w.ofApp(s, func(a *app) {
-		a.stop(a.rng.IntN(2) == 0)
-		a.start()
+		a.restart()
 		w.sleep(s.For)
 	})
 }

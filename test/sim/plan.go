@@ -50,6 +50,7 @@ const (
 	AppPause     Fault = "app-pause"     // an application is frozen, and goes on with its memory
 	AppMove      Fault = "app-move"      // the node that gives an application its leases refuses its connections
 	AppRestart   Fault = "app-restart"   // an application crashes, or ends, and starts again
+	AppBalanced  Fault = "app-balanced"  // a round-robin balancer spreads an application's requests over the nodes
 	firstApp           = 100             // the first application, in place of a member
 	leaderTarget       = -1              // the member that leads when the step begins
 	none               = -2              // no member
@@ -336,10 +337,11 @@ var odds = []struct {
 	{AppPause, 0, ""}, // added by extend
 	{AppMove, 0, ""},
 	{AppRestart, 0, ""},
+	{AppBalanced, 0, ""},
 }
 
 // appFaults are about applications. No node may notice them.
-var appFaults = []Fault{AppPause, AppMove, AppRestart}
+var appFaults = []Fault{AppPause, AppMove, AppRestart, AppBalanced}
 
 // Drawn returns the faults that a plan can have without a request for them.
 func Drawn() []Fault {

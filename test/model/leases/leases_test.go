@@ -44,7 +44,7 @@ func restarts() Bounds {
 	return x
 }
 
-// first follows the first of two revocations, and second the other one.
+// first has a revocation and its retry. In second, another user is revoked before.
 func first() Bounds {
 	x := plain()
 	x.Name, x.Last = "the first of two revocations", 3
@@ -89,6 +89,10 @@ func boundsOf(r Rule) Bounds {
 		return refounded()
 	case EarlierRunHolds, MarkedWhileLent, GoodbyeAfterLeases, LostIsNew:
 		return restarts()
+	case UnknownKeyIsAnyUser:
+		return late()
+	case EarlierEntriesCount:
+		return first()
 	case DoneNotApplied:
 		return second()
 	default:

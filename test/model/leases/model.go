@@ -20,7 +20,8 @@ import (
 type Bounds struct {
 	Name string
 	// Last is the position of the last entry in the log. All after the first are revocations. The one at Ends ends the key of the token
-	// that the caller verifies; the others end other keys.
+	// that the caller verifies; those before it end keys of other users, and those after
+	// it are retries, which end nothing.
 	Last, Ends uint8
 	// Fast has the participants with a fast clock; the others have a slow one.
 	Fast set
@@ -125,6 +126,7 @@ func (m *model) successors(s *State) {
 		m.apply(s, n)
 		m.prove(s, n)
 		m.tell(s, n)
+		m.report(s, n)
 		m.restart(s, n)
 	}
 	m.revoke(s)

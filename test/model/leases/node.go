@@ -19,6 +19,8 @@ func (m *model) commit(s *State) {
 	words := "entry %pos is committed, which ends another key"
 	if next.committed == m.bounds.Ends {
 		words = "entry %pos is committed, which ends the token's key"
+	} else if next.committed > m.bounds.Ends {
+		words = "entry %pos is committed, a retry that finds no key"
 	}
 	m.step(&next, words, 0, next.committed)
 }

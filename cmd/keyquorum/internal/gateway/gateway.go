@@ -56,7 +56,7 @@ type Gateway struct {
 // New returns a Gateway. It does not connect.
 func New(cfg Config) (*Gateway, error) {
 	g := &Gateway{cfg: cfg, log: throttledLog{log: cfg.Log}}
-	cfg.Client.Refuse = g.refuse
+	cfg.Client.Refuse, cfg.Client.Logger = g.refuse, cfg.Log
 	var err error
 	if g.realm, err = g.clients.open(cfg.Client); err != nil {
 		return nil, err

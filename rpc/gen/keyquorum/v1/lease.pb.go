@@ -129,9 +129,12 @@ type FollowResponse struct {
 	Time      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
 	ClusterId string                 `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// The node that answers.
-	NodeId        string `protobuf:"bytes,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NodeId string `protobuf:"bytes,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// For the caller's log: why the node withholds a lease. If lease is present, it is zero, and the caller should go on
+	// asking.
+	NoLeaseBecause *string `protobuf:"bytes,8,opt,name=no_lease_because,json=noLeaseBecause,proto3,oneof" json:"no_lease_because,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FollowResponse) Reset() {
@@ -213,6 +216,13 @@ func (x *FollowResponse) GetNodeId() string {
 	return ""
 }
 
+func (x *FollowResponse) GetNoLeaseBecause() string {
+	if x != nil && x.NoLeaseBecause != nil {
+		return *x.NoLeaseBecause
+	}
+	return ""
+}
+
 var File_keyquorum_v1_lease_proto protoreflect.FileDescriptor
 
 const file_keyquorum_v1_lease_proto_rawDesc = "" +
@@ -224,7 +234,7 @@ const file_keyquorum_v1_lease_proto_rawDesc = "" +
 	"\agoodbye\x18\x03 \x01(\bR\agoodbye\x12\x17\n" +
 	"\anode_id\x18\x04 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06begins\x18\x05 \x01(\bR\x06begins\x12\x14\n" +
-	"\x05noted\x18\x06 \x01(\bR\x05noted\"\x87\x02\n" +
+	"\x05noted\x18\x06 \x01(\bR\x05noted\"\xcb\x02\n" +
 	"\x0eFollowResponse\x12\"\n" +
 	"\rended_key_ids\x18\x01 \x03(\tR\vendedKeyIds\x12\x1e\n" +
 	"\n" +
@@ -235,7 +245,9 @@ const file_keyquorum_v1_lease_proto_rawDesc = "" +
 	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x06 \x01(\tR\tclusterId\x12\x17\n" +
-	"\anode_id\x18\a \x01(\tR\x06nodeId2X\n" +
+	"\anode_id\x18\a \x01(\tR\x06nodeId\x12-\n" +
+	"\x10no_lease_because\x18\b \x01(\tH\x00R\x0enoLeaseBecause\x88\x01\x01B\x13\n" +
+	"\x11_no_lease_because2X\n" +
 	"\fLeaseService\x12H\n" +
 	"\x06Follow\x12\x1b.keyquorum.v1.FollowRequest\x1a\x1c.keyquorum.v1.FollowResponse\"\x03\x90\x02\x01BAZ?github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1;keyquorumv1b\x06proto3"
 
@@ -275,6 +287,7 @@ func file_keyquorum_v1_lease_proto_init() {
 	if File_keyquorum_v1_lease_proto != nil {
 		return
 	}
+	file_keyquorum_v1_lease_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -870,7 +870,9 @@ type Finality struct {
 	// members are counted too if they had to be waited for.
 	ExpiredNodes uint32 `protobuf:"varint,2,opt,name=expired_nodes,json=expiredNodes,proto3" json:"expired_nodes,omitempty"`
 	// The time since the leader got the request.
-	Took          *durationpb.Duration `protobuf:"bytes,3,opt,name=took,proto3" json:"took,omitempty"`
+	Took *durationpb.Duration `protobuf:"bytes,3,opt,name=took,proto3" json:"took,omitempty"`
+	// For people: the nodes and lease holders that delayed the revocation by 500 ms or more. Absent if none did.
+	WaitedFor     *string `protobuf:"bytes,4,opt,name=waited_for,json=waitedFor,proto3,oneof" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -924,6 +926,13 @@ func (x *Finality) GetTook() *durationpb.Duration {
 		return x.Took
 	}
 	return nil
+}
+
+func (x *Finality) GetWaitedFor() string {
+	if x != nil && x.WaitedFor != nil {
+		return *x.WaitedFor
+	}
+	return ""
 }
 
 // Session is a log-in of a user.
@@ -1293,11 +1302,14 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x122\n" +
 	"\bfinality\x18\x03 \x01(\v2\x16.keyquorum.v1.FinalityR\bfinality\x12\x17\n" +
 	"\x04note\x18\x04 \x01(\tH\x00R\x04note\x88\x01\x01B\a\n" +
-	"\x05_note\"\x83\x01\n" +
+	"\x05_note\"\xb6\x01\n" +
 	"\bFinality\x12#\n" +
 	"\rapplied_nodes\x18\x01 \x01(\rR\fappliedNodes\x12#\n" +
 	"\rexpired_nodes\x18\x02 \x01(\rR\fexpiredNodes\x12-\n" +
-	"\x04took\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04took\"\x9d\x02\n" +
+	"\x04took\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04took\x12\"\n" +
+	"\n" +
+	"waited_for\x18\x04 \x01(\tH\x00R\twaitedFor\x88\x01\x01B\r\n" +
+	"\v_waited_for\"\x9d\x02\n" +
 	"\aSession\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\asession\x18\x02 \x01(\tR\asession\x129\n" +
@@ -1404,6 +1416,7 @@ func file_keyquorum_v1_token_proto_init() {
 	file_keyquorum_v1_token_proto_msgTypes[4].OneofWrappers = []any{}
 	file_keyquorum_v1_token_proto_msgTypes[7].OneofWrappers = []any{}
 	file_keyquorum_v1_token_proto_msgTypes[8].OneofWrappers = []any{}
+	file_keyquorum_v1_token_proto_msgTypes[9].OneofWrappers = []any{}
 	file_keyquorum_v1_token_proto_msgTypes[13].OneofWrappers = []any{
 		(*VerifyBatchResponse_Result_Verdict)(nil),
 		(*VerifyBatchResponse_Result_Error)(nil),

@@ -408,7 +408,9 @@ type AppliedRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Position uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
 	// As in TickResponse, for the sender's state. It is set only if another node's hash was found to differ.
-	Digest        uint64 `protobuf:"varint,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest uint64 `protobuf:"varint,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// Asks for an early response with a report if lease holders are slow. A node that ignores this waits for all of them.
+	Report        bool `protobuf:"varint,3,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -457,6 +459,13 @@ func (x *AppliedRequest) GetDigest() uint64 {
 	return 0
 }
 
+func (x *AppliedRequest) GetReport() bool {
+	if x != nil {
+		return x.Report
+	}
+	return false
+}
+
 type AppliedResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of the asked node.
@@ -464,9 +473,12 @@ type AppliedResponse struct {
 	// The position through which that holds. Absent if the request has a digest.
 	Position uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
 	// As in TickResponse, for the asked node's state at the requested position.
-	Digest        uint64 `protobuf:"varint,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Digest uint64 `protobuf:"varint,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The position through which pending is complete; 0 if the response has no report.
+	ReportedThrough uint64         `protobuf:"varint,4,opt,name=reported_through,json=reportedThrough,proto3" json:"reported_through,omitempty"`
+	Pending         []*PendingUser `protobuf:"bytes,5,rep,name=pending,proto3" json:"pending,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AppliedResponse) Reset() {
@@ -520,6 +532,84 @@ func (x *AppliedResponse) GetDigest() uint64 {
 	return 0
 }
 
+func (x *AppliedResponse) GetReportedThrough() uint64 {
+	if x != nil {
+		return x.ReportedThrough
+	}
+	return 0
+}
+
+func (x *AppliedResponse) GetPending() []*PendingUser {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+// PendingUser says that a lease holder may still accept an ended key of a user.
+type PendingUser struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if it can be any user.
+	User string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	// The earliest log position at which such a key may have ended.
+	Position uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	// Descriptions of some holders whose acknowledgement is overdue.
+	Holders       []string `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingUser) Reset() {
+	*x = PendingUser{}
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingUser) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingUser) ProtoMessage() {}
+
+func (x *PendingUser) ProtoReflect() protoreflect.Message {
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingUser.ProtoReflect.Descriptor instead.
+func (*PendingUser) Descriptor() ([]byte, []int) {
+	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PendingUser) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *PendingUser) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *PendingUser) GetHolders() []string {
+	if x != nil {
+		return x.Holders
+	}
+	return nil
+}
+
 type ChallengeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -528,7 +618,7 @@ type ChallengeRequest struct {
 
 func (x *ChallengeRequest) Reset() {
 	*x = ChallengeRequest{}
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -540,7 +630,7 @@ func (x *ChallengeRequest) String() string {
 func (*ChallengeRequest) ProtoMessage() {}
 
 func (x *ChallengeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -553,7 +643,7 @@ func (x *ChallengeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChallengeRequest.ProtoReflect.Descriptor instead.
 func (*ChallengeRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 type ChallengeResponse struct {
@@ -567,7 +657,7 @@ type ChallengeResponse struct {
 
 func (x *ChallengeResponse) Reset() {
 	*x = ChallengeResponse{}
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +669,7 @@ func (x *ChallengeResponse) String() string {
 func (*ChallengeResponse) ProtoMessage() {}
 
 func (x *ChallengeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +682,7 @@ func (x *ChallengeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChallengeResponse.ProtoReflect.Descriptor instead.
 func (*ChallengeResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ChallengeResponse) GetChallenge() []byte {
@@ -629,7 +719,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -641,7 +731,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -654,7 +744,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JoinRequest) GetClusterId() string {
@@ -717,7 +807,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +819,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +832,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -791,7 +881,7 @@ type AuditRecordsRequest struct {
 
 func (x *AuditRecordsRequest) Reset() {
 	*x = AuditRecordsRequest{}
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +893,7 @@ func (x *AuditRecordsRequest) String() string {
 func (*AuditRecordsRequest) ProtoMessage() {}
 
 func (x *AuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +906,7 @@ func (x *AuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*AuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AuditRecordsRequest) GetFrom() uint64 {
@@ -844,7 +934,7 @@ type AuditRecordsResponse struct {
 
 func (x *AuditRecordsResponse) Reset() {
 	*x = AuditRecordsResponse{}
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +946,7 @@ func (x *AuditRecordsResponse) String() string {
 func (*AuditRecordsResponse) ProtoMessage() {}
 
 func (x *AuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_keyquorum_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +959,7 @@ func (x *AuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*AuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_keyquorum_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AuditRecordsResponse) GetRecords() []*v1.AuditRecord {
@@ -917,14 +1007,21 @@ const file_keyquorum_peer_v1_peer_proto_rawDesc = "" +
 	"\agoodbye\x18\x03 \x01(\x04R\agoodbye\"B\n" +
 	"\fTickResponse\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x04R\x06digest\"D\n" +
+	"\x06digest\x18\x02 \x01(\x04R\x06digest\"\\\n" +
 	"\x0eAppliedRequest\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x04R\x06digest\"^\n" +
+	"\x06digest\x18\x02 \x01(\x04R\x06digest\x12\x16\n" +
+	"\x06report\x18\x03 \x01(\bR\x06report\"\xc3\x01\n" +
 	"\x0fAppliedResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x16\n" +
-	"\x06digest\x18\x03 \x01(\x04R\x06digest\"\x12\n" +
+	"\x06digest\x18\x03 \x01(\x04R\x06digest\x12)\n" +
+	"\x10reported_through\x18\x04 \x01(\x04R\x0freportedThrough\x128\n" +
+	"\apending\x18\x05 \x03(\v2\x1e.keyquorum.peer.v1.PendingUserR\apending\"W\n" +
+	"\vPendingUser\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x18\n" +
+	"\aholders\x18\x03 \x03(\tR\aholders\"\x12\n" +
 	"\x10ChallengeRequest\"P\n" +
 	"\x11ChallengeResponse\x12\x1c\n" +
 	"\tchallenge\x18\x01 \x01(\fR\tchallenge\x12\x1d\n" +
@@ -976,7 +1073,7 @@ func file_keyquorum_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_keyquorum_peer_v1_peer_proto_rawDescData
 }
 
-var file_keyquorum_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_keyquorum_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_keyquorum_peer_v1_peer_proto_goTypes = []any{
 	(*ClockRequest)(nil),         // 0: keyquorum.peer.v1.ClockRequest
 	(*ClockResponse)(nil),        // 1: keyquorum.peer.v1.ClockResponse
@@ -986,37 +1083,39 @@ var file_keyquorum_peer_v1_peer_proto_goTypes = []any{
 	(*TickResponse)(nil),         // 5: keyquorum.peer.v1.TickResponse
 	(*AppliedRequest)(nil),       // 6: keyquorum.peer.v1.AppliedRequest
 	(*AppliedResponse)(nil),      // 7: keyquorum.peer.v1.AppliedResponse
-	(*ChallengeRequest)(nil),     // 8: keyquorum.peer.v1.ChallengeRequest
-	(*ChallengeResponse)(nil),    // 9: keyquorum.peer.v1.ChallengeResponse
-	(*JoinRequest)(nil),          // 10: keyquorum.peer.v1.JoinRequest
-	(*JoinResponse)(nil),         // 11: keyquorum.peer.v1.JoinResponse
-	(*AuditRecordsRequest)(nil),  // 12: keyquorum.peer.v1.AuditRecordsRequest
-	(*AuditRecordsResponse)(nil), // 13: keyquorum.peer.v1.AuditRecordsResponse
-	(*v1.Member)(nil),            // 14: keyquorum.v1.Member
-	(*v1.AuditRecord)(nil),       // 15: keyquorum.v1.AuditRecord
+	(*PendingUser)(nil),          // 8: keyquorum.peer.v1.PendingUser
+	(*ChallengeRequest)(nil),     // 9: keyquorum.peer.v1.ChallengeRequest
+	(*ChallengeResponse)(nil),    // 10: keyquorum.peer.v1.ChallengeResponse
+	(*JoinRequest)(nil),          // 11: keyquorum.peer.v1.JoinRequest
+	(*JoinResponse)(nil),         // 12: keyquorum.peer.v1.JoinResponse
+	(*AuditRecordsRequest)(nil),  // 13: keyquorum.peer.v1.AuditRecordsRequest
+	(*AuditRecordsResponse)(nil), // 14: keyquorum.peer.v1.AuditRecordsResponse
+	(*v1.Member)(nil),            // 15: keyquorum.v1.Member
+	(*v1.AuditRecord)(nil),       // 16: keyquorum.v1.AuditRecord
 }
 var file_keyquorum_peer_v1_peer_proto_depIdxs = []int32{
-	14, // 0: keyquorum.peer.v1.JoinRequest.member:type_name -> keyquorum.v1.Member
-	15, // 1: keyquorum.peer.v1.AuditRecordsResponse.records:type_name -> keyquorum.v1.AuditRecord
-	0,  // 2: keyquorum.peer.v1.ClockService.Clock:input_type -> keyquorum.peer.v1.ClockRequest
-	4,  // 3: keyquorum.peer.v1.FreshnessService.Tick:input_type -> keyquorum.peer.v1.TickRequest
-	6,  // 4: keyquorum.peer.v1.FreshnessService.Applied:input_type -> keyquorum.peer.v1.AppliedRequest
-	2,  // 5: keyquorum.peer.v1.MembershipService.NodeStatus:input_type -> keyquorum.peer.v1.NodeStatusRequest
-	8,  // 6: keyquorum.peer.v1.MembershipService.Challenge:input_type -> keyquorum.peer.v1.ChallengeRequest
-	10, // 7: keyquorum.peer.v1.MembershipService.Join:input_type -> keyquorum.peer.v1.JoinRequest
-	12, // 8: keyquorum.peer.v1.AuditService.AuditRecords:input_type -> keyquorum.peer.v1.AuditRecordsRequest
-	1,  // 9: keyquorum.peer.v1.ClockService.Clock:output_type -> keyquorum.peer.v1.ClockResponse
-	5,  // 10: keyquorum.peer.v1.FreshnessService.Tick:output_type -> keyquorum.peer.v1.TickResponse
-	7,  // 11: keyquorum.peer.v1.FreshnessService.Applied:output_type -> keyquorum.peer.v1.AppliedResponse
-	3,  // 12: keyquorum.peer.v1.MembershipService.NodeStatus:output_type -> keyquorum.peer.v1.NodeStatusResponse
-	9,  // 13: keyquorum.peer.v1.MembershipService.Challenge:output_type -> keyquorum.peer.v1.ChallengeResponse
-	11, // 14: keyquorum.peer.v1.MembershipService.Join:output_type -> keyquorum.peer.v1.JoinResponse
-	13, // 15: keyquorum.peer.v1.AuditService.AuditRecords:output_type -> keyquorum.peer.v1.AuditRecordsResponse
-	9,  // [9:16] is the sub-list for method output_type
-	2,  // [2:9] is the sub-list for method input_type
-	2,  // [2:2] is the sub-list for extension type_name
-	2,  // [2:2] is the sub-list for extension extendee
-	0,  // [0:2] is the sub-list for field type_name
+	8,  // 0: keyquorum.peer.v1.AppliedResponse.pending:type_name -> keyquorum.peer.v1.PendingUser
+	15, // 1: keyquorum.peer.v1.JoinRequest.member:type_name -> keyquorum.v1.Member
+	16, // 2: keyquorum.peer.v1.AuditRecordsResponse.records:type_name -> keyquorum.v1.AuditRecord
+	0,  // 3: keyquorum.peer.v1.ClockService.Clock:input_type -> keyquorum.peer.v1.ClockRequest
+	4,  // 4: keyquorum.peer.v1.FreshnessService.Tick:input_type -> keyquorum.peer.v1.TickRequest
+	6,  // 5: keyquorum.peer.v1.FreshnessService.Applied:input_type -> keyquorum.peer.v1.AppliedRequest
+	2,  // 6: keyquorum.peer.v1.MembershipService.NodeStatus:input_type -> keyquorum.peer.v1.NodeStatusRequest
+	9,  // 7: keyquorum.peer.v1.MembershipService.Challenge:input_type -> keyquorum.peer.v1.ChallengeRequest
+	11, // 8: keyquorum.peer.v1.MembershipService.Join:input_type -> keyquorum.peer.v1.JoinRequest
+	13, // 9: keyquorum.peer.v1.AuditService.AuditRecords:input_type -> keyquorum.peer.v1.AuditRecordsRequest
+	1,  // 10: keyquorum.peer.v1.ClockService.Clock:output_type -> keyquorum.peer.v1.ClockResponse
+	5,  // 11: keyquorum.peer.v1.FreshnessService.Tick:output_type -> keyquorum.peer.v1.TickResponse
+	7,  // 12: keyquorum.peer.v1.FreshnessService.Applied:output_type -> keyquorum.peer.v1.AppliedResponse
+	3,  // 13: keyquorum.peer.v1.MembershipService.NodeStatus:output_type -> keyquorum.peer.v1.NodeStatusResponse
+	10, // 14: keyquorum.peer.v1.MembershipService.Challenge:output_type -> keyquorum.peer.v1.ChallengeResponse
+	12, // 15: keyquorum.peer.v1.MembershipService.Join:output_type -> keyquorum.peer.v1.JoinResponse
+	14, // 16: keyquorum.peer.v1.AuditService.AuditRecords:output_type -> keyquorum.peer.v1.AuditRecordsResponse
+	10, // [10:17] is the sub-list for method output_type
+	3,  // [3:10] is the sub-list for method input_type
+	3,  // [3:3] is the sub-list for extension type_name
+	3,  // [3:3] is the sub-list for extension extendee
+	0,  // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_keyquorum_peer_v1_peer_proto_init() }
@@ -1030,7 +1129,7 @@ func file_keyquorum_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keyquorum_peer_v1_peer_proto_rawDesc), len(file_keyquorum_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -1,0 +1,110 @@
+package leases_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/rpc"
+	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// pod is a process with the credential "shop" that acknowledges at once, until it is killed.
+type pod struct {
+	kill              context.CancelFunc
+	granted, withheld atomic.Int32
+}
+
+func (n *node) pod(address string) *pod {
+	ctx, kill := context.WithCancel(rpc.WithOrigin(n.t.Context(), fsm.Origin{Actor: "shop", Source: address}))
+	p := &pod{kill: kill}
+	req := &v1.FollowRequest{CallerId: fmt.Appendf(nil, "%016x", rand.Uint64()), NodeId: "n1", Seen: 1, Begins: true}
+	go func() {
+		for ctx.Err() == nil {
+			res, err := n.Follow(ctx, req)
+			if res.GetLease().AsDuration() > 0 {
+				p.granted.Add(1)
+			} else if err == nil {
+				p.withheld.Add(1)
+				if res.GetLease() == nil || res.GetNoLeaseBecause() == "" {
+					n.t.Errorf("the client is not told to keep polling, or why: %v", res)
+					return
+				}
+			}
+			req.Seen, req.Begins = res.GetThrough(), false
+		}
+	}()
+	time.Sleep(time.Second)
+	return p
+}
+
+func TestACrashingPodCostsItsSiblingsNoLease(t *testing.T) {
+	on(t, func(t *testing.T, n *node) {
+		sibling := n.pod("10.0.0.1")
+		for crash := range 12 {
+			p := n.pod("10.0.0.1")
+			time.Sleep(4 * time.Second)
+			p.kill()
+			_, revoke := n.session()
+			n.settled(revoke(), bound)
+			if leased := p.granted.Load() > 0; leased != (crash < 3) {
+				t.Errorf("after %d crashes, the pod got leases: %t", crash, leased)
+			}
+		}
+		elsewhere, repaired := n.pod("10.0.0.2"), n.pod("10.0.0.1")
+		time.Sleep(12 * time.Second)
+		if sibling.withheld.Load() > 0 || elsewhere.withheld.Load() > 0 {
+			t.Error("a healthy pod was refused a lease")
+		}
+		if repaired.granted.Load() == 0 || repaired.withheld.Load() > 10 {
+			t.Errorf("a pod that stays up got %d leases after %d polls", repaired.granted.Load(), repaired.withheld.Load())
+		}
+	})
+}
+
+func TestAPauseOfTheNodeIsNotHeldAgainstHolders(t *testing.T) {
+	on(t, func(t *testing.T, n *node) {
+		for range 5 {
+			p := n.pod("10.0.0.1")
+			if p.kill(); p.granted.Load() == 0 {
+				t.Fatal("the pod got no lease")
+			}
+			_, revoke := n.session()
+			position := revoke()
+			n.Report(t.Context(), position)
+			time.Sleep(1500 * time.Millisecond) // the node does nothing
+			n.Report(t.Context(), position)
+			time.Sleep(bound)
+		}
+	})
+}
+
+func TestAReportOmitsNoUserHoweverManyArePending(t *testing.T) {
+	on(t, func(t *testing.T, n *node) {
+		n.caller()
+		ended := make(map[string]uint64)
+		for range 1100 {
+			user := fmt.Sprint("user-", n.index)
+			_, revoke := n.session()
+			ended[user] = revoke()
+			n.settled(n.index, 0)
+		}
+		_, through, pending := n.Report(t.Context(), n.index)
+		if through != n.index || len(pending) >= len(ended) {
+			t.Fatalf("%d entries through position %d of %d", len(pending), through, n.index)
+		}
+		for user, position := range ended {
+			if !slices.ContainsFunc(pending, func(p *peerv1.PendingUser) bool {
+				return (p.GetUser() == user || p.GetUser() == "") && p.GetPosition() <= position
+			}) {
+				t.Fatalf("%s is missing", user)
+			}
+		}
+	})
+}
