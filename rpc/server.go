@@ -38,12 +38,14 @@ func NewServer(h http.Handler, cfg ServerConfig) *http.Server {
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Server{
-		Handler:           h,
-		Protocols:         protocols,
-		ConnContext:       limits.accept,
-		ConnState:         limits.track,
-		ErrorLog:          slog.NewLogLogger(netHTTPLog{cfg.Logger.Handler(), cfg.Refused}, slog.LevelDebug),
-		ReadHeaderTimeout: 5 * time.Second,
+		Handler:     h,
+		Protocols:   protocols,
+		ConnContext: limits.accept,
+		ConnState:   limits.track,
+		ErrorLog:    slog.NewLogLogger(netHTTPLog{cfg.Logger.Handler(), cfg.Refused}, slog.LevelDebug),
+		// This also limits the TLS handshake. A JVM that starts with a burst does hundreds of them at once, slowly.
+		// Until its headers have arrived a connection is idle, so it keeps no other out.
+		ReadHeaderTimeout: 15 * time.Second,
 		// Over HTTP/2, this and WriteTimeout are for each stream.
 		ReadTimeout: 15 * time.Second,
 		// Streams set their own by http.ResponseController.

@@ -50,6 +50,22 @@ func TestOneConnectionCarries300ConcurrentRequests(t *testing.T) {
 	})
 }
 
+func TestASlowHandshakeHas15Seconds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca := certstest.New(t)
+		_, p := secureInBubble(t, ca, nil)
+		config := certstest.Open(t, certs.Files{CA: ca.File}).Client("node")
+		for delay, works := range map[time.Duration]bool{14 * time.Second: true, 16 * time.Second: false} {
+			conn := p.dial("java")
+			time.Sleep(delay)
+			if err := tls.Client(conn, config).HandshakeContext(t.Context()); (err == nil) != works {
+				t.Errorf("after %s: %v", delay, err)
+			}
+			_ = conn.Close()
+		}
+	})
+}
+
 func TestConnectionsOfStrangersWithOpenStreamsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca := certstest.New(t)
