@@ -12,9 +12,6 @@ func monotonic() func() time.Duration {
 	if _, err := bootTime(); err != nil {
 		return nil // Go's own, then
 	}
-	if clock := vdsoBootTime(); clock != nil {
-		return clock
-	}
 	return func() time.Duration {
 		d, _ := bootTime() // it has worked before
 		return d

@@ -2,8 +2,6 @@ package server
 
 import (
 	"context"
-	"runtime"
-	"sync"
 	"testing"
 	"time"
 
@@ -11,36 +9,17 @@ import (
 	"github.com/keyquorum/keyquorum/node/freshness"
 )
 
-// The clock runs C code on the stacks of goroutines, which can be small and are moved.
 func TestTheClockAgreesWithTheSystemCall(t *testing.T) {
-	clock := monotonic()
-	var deep func(n int) time.Duration
-	deep = func(n int) time.Duration {
-		var frame [200]byte
-		if n == 0 {
-			return clock()
-		}
-		return deep(n-1) + time.Duration(frame[n])
+	before, err := bootTime()
+	now := monotonic()()
+	after, _ := bootTime()
+	if err != nil || now < before || now > after {
+		t.Errorf("%v is not between %v and %v (%v)", now, before, after, err)
 	}
-	var all sync.WaitGroup
-	for i := range 2000 {
-		all.Go(func() {
-			before, err := bootTime()
-			now := deep(i % 60)
-			after, _ := bootTime()
-			if err != nil || now < before || now > after {
-				t.Errorf("%v is not between %v and %v (%v)", now, before, after, err)
-			}
-		})
-		if i%500 == 0 {
-			runtime.GC()
-		}
-	}
-	all.Wait()
 }
 
 // BenchmarkClocks measures the clocks that a verification reads for the age of the state: both clocks of a node in production,
-// one of them alone, the same by a system call, and Go's own monotonic clock.
+// one of them alone, and Go's own monotonic clock.
 func BenchmarkClocks(b *testing.B) {
 	boot := monotonic()
 	if boot == nil {
@@ -59,11 +38,6 @@ func BenchmarkClocks(b *testing.B) {
 	b.Run("boottime", func(b *testing.B) {
 		for b.Loop() {
 			boot()
-		}
-	})
-	b.Run("boottime-syscall", func(b *testing.B) {
-		for b.Loop() {
-			_, _ = bootTime()
 		}
 	})
 	b.Run("wall", func(b *testing.B) {
