@@ -27,6 +27,8 @@ type Bounds struct {
 	EveryStep bool
 	// Age checks that no answer comes from a state that is too old.
 	Age bool
+	// Silences checks what a restarted node concludes from the leader's report of its silence. It needs Revokes to be 0.
+	Silences bool
 	// Joiner is one more than the node that can be added, Leaver one more than the node that can be removed and forgotten; zero
 	// means none.
 	Joiner, Leaver uint8

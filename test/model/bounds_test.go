@@ -6,7 +6,7 @@ func designed() []Bounds {
 	all := []Bounds{
 		partition(), retried(), uncommitted(), ages(), restarted(), snapshots(), future(), futureAlone(), linearizable(),
 		joins(), leaves(), leavesAlone(), leavesStale(), leavesRestarted(), leavesRestored(), reelected(), replica(),
-		goodbyes(),
+		goodbyes(), silences(),
 	}
 	switch {
 	case deep:

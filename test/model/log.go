@@ -100,6 +100,7 @@ func (m *Model) elect(s *State) {
 		if !m.off.currentTermOnly || s.nodes[n].believes == 0 {
 			next.nodes[n].leads, next.nodes[n].heard = s.now+1, [maxNodes]uint8{}
 		}
+		m.dropSilences(&next, n)
 		if !m.off.goodbyeOfTerm {
 			next.nodes[n].given, next.nodes[n].ended = [maxNodes]uint8{}, 0
 		}

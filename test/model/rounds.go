@@ -53,6 +53,9 @@ func (m *Model) isAskedBy(s *State, n uint8) {
 	next := *s
 	r := &next.nodes[n].round
 	r.phase = asked
+	if m.bounds.Silences {
+		r.silence = m.silenceOf(s, n, r.leader)
+	}
 	if !m.off.countFromArrival {
 		next.nodes[r.leader].heard[n] = s.now + 1
 	}
@@ -126,6 +129,7 @@ func (m *Model) reply(s *State, n uint8, answer Action, member bool) {
 		*given = answer.pos
 	}
 	answer.node, answer.other = r.leader, n
+	m.checkSilence(&next, n, answer)
 	m.step(answer, &next)
 }
 

@@ -57,6 +57,8 @@ const (
 	GoodbyeWhenStale      Rule = "goodbye-when-stale"
 	GoodbyeNamesTick      Rule = "goodbye-names-last-tick"
 	GoodbyeOfTerm         Rule = "goodbye-of-this-term"
+	SilenceFromLeading    Rule = "silence-from-leading"
+	SilenceOfTerm         Rule = "silence-of-this-term"
 )
 
 // Rules lists every rule.
@@ -70,7 +72,7 @@ func Rules() []Rule {
 		WaitForAll, NonVotersHold, FormerMembersHold, FormerFromApplication, NewLeaderCountsFormer, StartCountsFormer,
 		RestoreCountsFormer, ForgetAfterWindow, QuarterLonger, StrictlyLonger, CountFromArrival, CountFromLeading,
 		CurrentTermOnly, VerifiersOfTheEntry, FallenIsUnknown, RetryCommitsAgain,
-		GoodbyeWhenStale, GoodbyeNamesTick, GoodbyeOfTerm,
+		GoodbyeWhenStale, GoodbyeNamesTick, GoodbyeOfTerm, SilenceFromLeading, SilenceOfTerm,
 	}
 }
 
@@ -84,7 +86,7 @@ type flags struct {
 	waitForAll, nonVotersHold, formerMembersHold, formerFromApplication, newLeaderCountsFormer, startCountsFormer,
 	restoreCountsFormer, forgetAfterWindow, quarterLonger, strictlyLonger, countFromArrival, countFromLeading,
 	currentTermOnly, verifiersOfTheEntry, fallenIsUnknown, retryCommitsAgain,
-	goodbyeWhenStale, goodbyeNamesTick, goodbyeOfTerm bool
+	goodbyeWhenStale, goodbyeNamesTick, goodbyeOfTerm, silenceFromLeading, silenceOfTerm bool
 }
 
 func without(rules []Rule) (off flags) {
@@ -139,5 +141,6 @@ func (f *flags) ofRevocation(r Rule) *bool {
 		CurrentTermOnly: &f.currentTermOnly, VerifiersOfTheEntry: &f.verifiersOfTheEntry, FallenIsUnknown: &f.fallenIsUnknown,
 		RetryCommitsAgain: &f.retryCommitsAgain, GoodbyeWhenStale: &f.goodbyeWhenStale,
 		GoodbyeNamesTick: &f.goodbyeNamesTick, GoodbyeOfTerm: &f.goodbyeOfTerm,
+		SilenceFromLeading: &f.silenceFromLeading, SilenceOfTerm: &f.silenceOfTerm,
 	}[r]
 }

@@ -141,6 +141,13 @@ func goodbyes() Bounds {
 	return x
 }
 
+// silences: C is told for how long it was silent. A leads, then B, then A again.
+func silences() Bounds {
+	x := partition()
+	x.Name, x.Time, x.Log, x.Elections, x.Revokes, x.Silences = "a node was silent", 4, 2, 2, 0, true
+	return x
+}
+
 // BoundsOf returns the bounds in which a promise is broken if the rule is off.
 func BoundsOf(r Rule) Bounds {
 	switch r {
@@ -178,6 +185,8 @@ func BoundsOf(r Rule) Bounds {
 		return replica()
 	case GoodbyeWhenStale, GoodbyeNamesTick, GoodbyeOfTerm:
 		return goodbyes()
+	case SilenceFromLeading, SilenceOfTerm:
+		return silences()
 	case RetryCommitsAgain:
 		return retried()
 	default:

@@ -83,6 +83,8 @@ const (
 // round is one question of a node to the node that it believes to lead.
 type round struct {
 	phase, leader, pos, noted uint8
+	// silence is the time from the node's previous question to this one, by the leader's clock, if Bounds.Silences is set.
+	silence uint8
 }
 
 // wait is a Revoke that has not returned yet.
