@@ -35,8 +35,8 @@ type Settings struct {
 	Replica   bool     `help:"Never become a voter: only hold a copy and verify."`
 	AllowHost []string `form:"host" placeholder:"HOST" help:"Additional host names that requests without TLS may use, comma-separated. Always accepted: IP addresses, localhost, --advertise, the listen addresses and, except on loopback, --name."`
 
-	// The next three are raft's own defaults if zero. A follower never catches up if it takes longer to restore a snapshot than the
-	// cluster takes to write TrailingLogs entries.
+	// The next three are raft's own defaults if zero. A leader keeps more than TrailingLogs entries while a follower
+	// catches up from a snapshot.
 	SnapshotThreshold uint64        `default:"16384" help:"Number of log entries after which a snapshot is taken."`
 	SnapshotInterval  time.Duration `min:"1s" default:"2m" help:"How often to check whether a snapshot is due. The actual time between two checks is one to two times this."`
 	TrailingLogs      uint64        `default:"32768" help:"Number of log entries kept after a snapshot, for members that are a little behind."`

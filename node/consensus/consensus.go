@@ -55,6 +55,10 @@ type Raft struct {
 // commitTimeout is how long an idle leader takes to tell its followers what is committed.
 const commitTimeout = 50 * time.Millisecond
 
+// maxAppendEntries is how many entries a follower gets per round trip. With Raft's default of 64, one that is 100 ms
+// away falls behind for good at 640 entries a second, however fast its link is.
+const maxAppendEntries = 512
+
 // New opens the transport and starts Raft on the stores. Nothing is proposed until Run.
 func New(cfg Config) (*Raft, error) {
 	cfg.Transport.Logger, cfg.Transport.Halt = Logger(cfg.Logger), cfg.Halt
@@ -66,7 +70,8 @@ func New(cfg Config) (*Raft, error) {
 	if r.Transport, err = raftnet.NewTCP(cfg.Transport); err != nil {
 		return nil, fmt.Errorf("raft transport: %w", err)
 	}
-	r.Raft, err = raft.NewRaft(r.config(), r.Transport.FSM(cfg.FSM), cfg.Logs, stable, r.Transport.Snapshots(snapshots), r.Transport)
+	t := r.Transport
+	r.Raft, err = raft.NewRaft(r.config(), t.FSM(cfg.FSM), t.Logs(cfg.Logs), stable, t.Snapshots(snapshots), t)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), r.Transport.Close())
 	}
@@ -82,6 +87,7 @@ func (r *Raft) config() *raft.Config {
 	c.ElectionTimeout = r.cfg.Heartbeat
 	c.LeaderLeaseTimeout = r.cfg.Lease
 	c.CommitTimeout = commitTimeout
+	c.MaxAppendEntries = maxAppendEntries
 	c.SnapshotInterval = cmp.Or(r.cfg.SnapshotInterval, c.SnapshotInterval)
 	c.SnapshotThreshold = cmp.Or(r.cfg.SnapshotThreshold, c.SnapshotThreshold)
 	c.TrailingLogs = cmp.Or(r.cfg.TrailingLogs, c.TrailingLogs)

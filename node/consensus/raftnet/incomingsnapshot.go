@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -29,7 +30,7 @@ type incoming struct {
 	machine StateMachine
 
 	mu sync.Mutex
-	// latest is the snapshot that was begun last.
+	// latest is the snapshot that was begun last, while it is being read.
 	latest *received
 	// installing is the snapshot that Raft installs now; nil for none.
 	installing *received
@@ -39,7 +40,7 @@ type incoming struct {
 type received struct {
 	raft.SnapshotSink
 	req      *raft.InstallSnapshotRequest
-	size     int64
+	size     atomic.Int64
 	replaced atomic.Bool
 	restore  func() error
 }
@@ -50,7 +51,7 @@ func (r *received) Write(b []byte) (int, error) {
 		return 0, errReplaced
 	}
 	n, err := r.SnapshotSink.Write(b)
-	r.size += int64(n)
+	r.size.Add(int64(n))
 	return n, err
 }
 
@@ -67,8 +68,9 @@ func (in *incoming) receive(req *raft.InstallSnapshotRequest, from io.Reader, tr
 	}
 	r := &received{SnapshotSink: sink, req: req}
 	in.begin(r)
-	if r.restore, err = in.machine.Prepare(io.TeeReader(from, r)); err == nil && r.size != req.Size {
-		err = fmt.Errorf("%d of %d bytes: %w", r.size, req.Size, io.ErrUnexpectedEOF)
+	defer in.end(r)
+	if r.restore, err = in.machine.Prepare(io.TeeReader(from, r)); err == nil && r.size.Load() != req.Size {
+		err = fmt.Errorf("%d of %d bytes: %w", r.size.Load(), req.Size, io.ErrUnexpectedEOF)
 	}
 	if err != nil {
 		return nil, errors.Join(err, sink.Cancel())
@@ -83,6 +85,25 @@ func (in *incoming) begin(r *received) {
 		in.latest.replaced.Store(true)
 	}
 	in.latest = r
+}
+
+func (in *incoming) end(r *received) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.latest == r {
+		in.latest = nil
+	}
+}
+
+// Receiving returns how many bytes of a snapshot this node has received, and its size; false if none is arriving.
+func (t *Transport) Receiving() (got, size int64, ok bool) {
+	t.incoming.mu.Lock()
+	defer t.incoming.mu.Unlock()
+	r := cmp.Or(t.incoming.latest, t.incoming.installing)
+	if r == nil {
+		return 0, 0, false
+	}
+	return r.size.Load(), r.req.Size, true
 }
 
 func (in *incoming) setInstalling(r *received) {

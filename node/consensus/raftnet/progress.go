@@ -10,7 +10,7 @@ import (
 const (
 	// recent is how old the last answer to an append may be. An idle leader sends an append every 50 to 100 ms.
 	recent = time.Second
-	// lag is how many entries a member may lack and still count as caught up: what Raft sends in four requests.
+	// lag is how many entries a member may lack and still count as caught up.
 	lag = 256
 )
 

@@ -11,26 +11,28 @@
 //     commit index (commit.go).
 //   - An InstallSnapshot that arrives late resets a follower to an older state. Here it is answered, but not installed (snapshot.go).
 //   - Raft reads a snapshot from the connection on its main loop, and neither votes nor follows meanwhile. Here the snapshot is received
-//     beside the loop (incoming.go).
+//     beside the loop (incomingsnapshot.go).
 //   - A node that receives a snapshot while it takes an older one of itself can record the older one as its last (issue 248). It then
-//     refuses the entries after the newer one, and the leader sends that for ever. Here the node's own snapshot is cancelled (own.go).
+//     refuses the entries after the newer one, and the leader sends that for ever. Here the node's own snapshot is cancelled (ownsnapshot.go).
 //   - A refused append can block a follower while appends are pipelined (issue 612). Here there is no pipelining.
 //   - A vote is stored with the candidate's address, and repeated for any node at that address in the same term, whatever its log. Two
 //     members that exchanged addresses could both lead in one term. Here a node is identified by its id.
 //   - After a snapshot, a follower refuses the entries that follow if its log lacks the snapshot's last entry, or has another one there.
-//     Here the first is repaired. The second is repaired at a start (raftstore), so the node ends (overtaken.go).
+//     Here the first is repaired. The second is repaired at a start (raftstore), so the node ends (append.go).
 //   - A leader goes back over entries that a follower has only in its snapshot, one by one, and never comes to an end, as late snapshots
-//     are not installed. Here the follower accepts those entries (overtaken.go).
+//     are not installed. Here the follower accepts those entries (append.go).
+//   - A leader pauses for up to 10 s between appends to a follower that was unreachable. Here replication resumes with
+//     the first heartbeat that is answered (backoff.go).
+//   - A leader deletes the entries that follow a snapshot while it still sends it. Here they are kept (retain.go).
 //
 // The wrapper also keeps a node from becoming the leader (SetUnfit), makes one of two simultaneous candidates give way (rivals.go), tells
-// Raft early that an entry is committed (early.go), and knows which members have caught up, so that leadership goes only to them
+// Raft early that an entry is committed (unconfirmed.go), and knows which members have caught up, so that leadership goes only to them
 // (progress.go).
 package raftnet
 
 import (
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -88,6 +90,7 @@ type Transport struct {
 	rivals    rivals
 	own       own
 	progress  progress
+	followers followers
 
 	unconfirmed unconfirmed
 	confirm     chan *raft.AppendEntriesRequest // for receive
@@ -163,14 +166,6 @@ func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// AppendEntries sends a copy of args with a commit index that args confirms.
-func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := t.inner.AppendEntries(id, t.resolve(id, target), limitCommitIndex(args), resp)
-	t.cfg.Replicated(id, err)
-	t.progress.answered(id, args, err == nil && resp.Success)
-	return err
-}
-
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	return t.inner.RequestVote(id, t.resolve(id, target), args, resp)
@@ -187,12 +182,6 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	err := t.inner.RequestPreVote(id, t.resolve(id, target), args, resp)
 	resp.Granted = t.rivals.answered(id, sent, err == nil && resp.Granted)
 	return err
-}
-
-// InstallSnapshot implements raft.Transport.
-func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	t.progress.forget(id)
-	return t.inner.InstallSnapshot(id, t.resolve(id, target), args, resp, data)
 }
 
 var errNoAnswer = errors.New("no answer in time")

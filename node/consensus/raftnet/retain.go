@@ -1,0 +1,54 @@
+package raftnet
+
+import "github.com/hashicorp/raft"
+
+const (
+	// minRetained is how many bytes of log are kept for a follower, however small its snapshot is.
+	minRetained = 64 << 20
+	// entryOverhead is about what an entry takes in a store besides its data.
+	entryOverhead = 100
+)
+
+// Logs returns the store that Raft must use instead of inner. On a leader, it keeps the entries that a follower needs
+// after its snapshot. Raft alone deletes them during a slow transfer, and then has to send the next snapshot.
+func (t *Transport) Logs(inner raft.LogStore) raft.LogStore { return retaining{inner, t} }
+
+type retaining struct {
+	raft.LogStore
+	transport *Transport
+}
+
+// DeleteRange implements raft.LogStore. Only compaction is limited: Raft deletes conflicting entries as a follower, and
+// then CatchingUp is empty. The next compaction deletes what was kept, as it starts at the first entry.
+func (r retaining) DeleteRange(from, to uint64) error {
+	keep := to + 1
+	for _, c := range r.transport.CatchingUp() {
+		// If the link is faster than the log grows, less than the snapshot's size is written during the transfer.
+		// A follower that is behind by twice as much is not catching up, and must not fill this node's disk.
+		if from <= c.Index && c.Index < keep && r.fits(c.Index, to, max(minRetained, 2*c.Size)) {
+			keep = c.Index // Raft reads the term of this entry to send the next
+		}
+	}
+	if keep == from {
+		return nil
+	}
+	return r.LogStore.DeleteRange(from, keep-1)
+}
+
+// fits reports whether the entries in a range take no more than limit bytes.
+func (r retaining) fits(from, to uint64, limit int64) bool {
+	for index := from; index <= to && limit >= 0; index++ {
+		var entry raft.Log
+		if r.GetLog(index, &entry) != nil {
+			return false
+		}
+		limit -= int64(len(entry.Data)) + entryOverhead
+	}
+	return limit >= 0
+}
+
+// IsMonotonic implements raft.MonotonicLogStore as the inner store does.
+func (r retaining) IsMonotonic() bool {
+	inner, ok := r.LogStore.(raft.MonotonicLogStore)
+	return ok && inner.IsMonotonic()
+}
