@@ -44,13 +44,18 @@ func (n *Node) cutOffFromVoters() error {
 func (n *Node) fresh() error {
 	state := n.fsm.State()
 	bound := state.View().Settings().MaxStaleness
-	switch age, known := n.freshness.Age(state); {
+	age, known := n.freshness.Age(state)
+	if known && age <= bound {
+		return nil
+	}
+	switch progress := n.catchingUp(); {
+	case progress != "":
+		return fmt.Errorf("%w: it is %s", fault.ErrStale, progress)
 	case !known:
 		return fmt.Errorf("%w: it has had no answer from a leader since it started, or was restored", fault.ErrStale)
-	case age > bound:
+	default:
 		return fmt.Errorf("%w: it had its last answer from a leader %v ago", fault.ErrStale, age.Round(time.Millisecond))
 	}
-	return nil
 }
 
 // serving returns why the node takes no writes, or nil.
@@ -88,7 +93,13 @@ func (n *Node) reading() error {
 	case n.members.Removed():
 		return fault.ErrRemoved
 	}
-	return n.members.Unfounded()
+	err := n.members.Unfounded()
+	if err != nil {
+		if progress := n.catchingUp(); progress != "" {
+			return fmt.Errorf("%w: it is %s; ask another node", fault.ErrStale, progress)
+		}
+	}
+	return err
 }
 
 // startTime is how long a node that was started waits for the others: they may be starting too.

@@ -75,6 +75,12 @@ func (n *Node) watchMetrics() {
 		{"keyquorum_raft_commit_index", "Highest log index known to be committed.", func() float64 { return float64(n.raft.CommitIndex()) }},
 		{"keyquorum_raft_applied_index", "Highest log index applied.", func() float64 { return float64(n.raft.AppliedIndex()) }},
 		{"keyquorum_raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader, -1 if there was none.", n.lastContact},
+		{"keyquorum_raft_catching_up", "1 while this node receives a snapshot, or is too far behind to verify.", func() float64 {
+			return boolValue(n.catchingUp() != "")
+		}},
+		{"keyquorum_raft_followers_catching_up", "Followers of this node that catch up from a snapshot.", func() float64 {
+			return float64(len(n.raft.Transport.CatchingUp()))
+		}},
 		{"keyquorum_voters", "Voters in Raft's configuration.", func() float64 { return float64(len(n.raft.Voters())) }},
 		{"keyquorum_sessions", "Sessions of all users.", func() float64 { return float64(n.fsm.View().SessionCount()) }},
 		{"keyquorum_keys", "Keys of all sessions.", func() float64 { return float64(n.fsm.View().KeyCount()) }},

@@ -182,7 +182,7 @@ func (n *Node) build() {
 	tokens := keys.New(keys.Config{
 		Node: n.cfg.Name, Leader: leader, Reading: n.reading, State: n.fsm.State, Freshness: n.freshness, Settler: settler{n}, Keyring: ring,
 		Propose: n.propose, Keep: n.leases.Keep, Now: n.clock.Now, Last: n.logTime.Last, Uncertainty: n.clock.Uncertainty, Logger: n.log, Unconfirmed: n.raft.Unconfirmed,
-		Surplus: func(sessions int) { n.metrics.surplus.Add(float64(sessions)) },
+		Surplus: func(sessions int) { n.metrics.surplus.Add(float64(sessions)) }, Progress: returns{n},
 	})
 	audit := &auditing.Service{
 		Trail: n.trail, Self: n.cfg.ID, View: n.fsm.View, Reading: n.reading, Round: n.freshness.Round,
@@ -211,9 +211,11 @@ func (n *Node) buildFreshness() {
 			return res.GetDigest(), err
 		},
 	})
+	service.Restarts = returns{n}
 	service.Same = n.divergence.Same
 	n.freshness = freshness.New(freshness.Config{
 		State: n.fsm.State, Wait: n.fsm.Wait, Tick: service.RequestTick, Mono: n.cfg.Mono, Wall: n.cfg.Wall, Observe: n.metrics.round, Logger: n.log,
+		Leader: service,
 	})
 	n.leases = leases.New(leases.Config{
 		Self: n.cfg.ID, State: n.fsm.State, Ended: n.fsm.EndedAfter, Age: n.freshness.Age, Mono: n.cfg.Mono,

@@ -45,6 +45,8 @@ type Config struct {
 	// Tick asks the leader for a tick, and returns its position. If waited is set, a request waits for it: the leader commits the
 	// tick at once, and tells its followers at once that it is committed.
 	Tick func(ctx context.Context, waited bool) (position uint64, err error)
+	// Leader lets a stale node catch up before it asks for a tick; if nil, it asks at once.
+	Leader Leader
 	// Mono reads a clock that only runs forward and counts the time that the machine was asleep; Wall reads the wall clock. The
 	// age of the state is by the clock that has moved further.
 	Mono func() time.Duration
@@ -60,7 +62,8 @@ type Freshness struct {
 	cfg   Config
 	proof atomic.Pointer[proof]
 	// wanted has a token while a request waits for next.
-	wanted chan struct{}
+	wanted  chan struct{}
+	catchUp catchUp
 
 	mu sync.Mutex
 	// next is the round that has not asked the leader yet; nil until a request waits for it.
@@ -91,7 +94,9 @@ func New(cfg Config) *Freshness {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Freshness{cfg: cfg, wanted: make(chan struct{}, 1)}
+	f := &Freshness{cfg: cfg, wanted: make(chan struct{}, 1)}
+	f.catchUp.reset()
+	return f
 }
 
 // Age returns an upper bound on the age of state, and false if no round has completed for it yet. Read the state's view after
@@ -159,7 +164,7 @@ func (f *Freshness) startRound() *round {
 	defer f.mu.Unlock()
 	r := f.next
 	if r == nil {
-		r = &round{done: make(chan struct{})}
+		r = &round{waited: f.returning(), done: make(chan struct{})} // revocations can wait for a returning node
 	}
 	f.next = nil
 	select {
@@ -183,6 +188,9 @@ var errRestored = errors.New("the state was replaced by an older one")
 
 // prove asks the leader for a tick, waits until the state has it, and publishes the proof.
 func (f *Freshness) prove(ctx context.Context, waited bool) error {
+	if err := f.awaitCaughtUp(ctx); err != nil {
+		return err
+	}
 	state := f.cfg.State()
 	p := &proof{state: state, mono: f.cfg.Mono(), wall: f.cfg.Wall().Round(0)}
 	position, err := f.cfg.Tick(ctx, waited)

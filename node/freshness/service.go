@@ -1,6 +1,7 @@
 package freshness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,7 @@ import (
 )
 
 // Service is how the nodes of a cluster ask each other for ticks, and for positions of the log that they have applied. It
-// implements peerv1connect.FreshnessServiceHandler. All fields are required.
+// implements peerv1connect.FreshnessServiceHandler. All fields but Restarts are required.
 type Service struct {
 	// Self is this node's id.
 	Self  string
@@ -30,6 +31,8 @@ type Service struct {
 	Holders Holders
 	// Same reports whether this node's state at a position has the digest, or one of the two is not known.
 	Same func(position, digest uint64) bool
+	// Restarts may be nil.
+	Restarts Restarts
 }
 
 // Holders reports which users' logouts still wait for lease holders. leases.Book implements it.
@@ -44,11 +47,16 @@ func (s *Service) Tick(ctx context.Context, req *peerv1.TickRequest) (*peerv1.Ti
 	if last := req.GetGoodbye(); last != 0 {
 		return &peerv1.TickResponse{}, s.Ticks.Goodbye(req.GetNodeId(), last)
 	}
+	term := s.Ticks.cfg.Term()
+	silence := s.silence(req.GetNodeId())
 	position, err := s.Ticks.Tick(ctx, req.GetNodeId(), req.GetWaited())
 	if err != nil {
 		return nil, err
 	}
-	return &peerv1.TickResponse{Position: position, Digest: s.FSM.Digest(position)}, nil
+	if s.Ticks.cfg.Term() != term {
+		silence = 0
+	}
+	return &peerv1.TickResponse{Position: position, Digest: s.FSM.Digest(position), SilenceNanos: int64(silence)}, nil
 }
 
 // maxApplied is how long a request for a position waits for it. The asker asks again.
@@ -95,6 +103,7 @@ func (s *Service) RequestTick(ctx context.Context, waited bool) (uint64, error) 
 		return 0, err
 	}
 	_, err = s.FSM.Wait(ctx, func(v *fsm.View) bool { return v.Position() >= tick.GetPosition() })
+	s.wasSilent(time.Duration(tick.GetSilenceNanos()))
 	if err == nil && !s.Same(tick.GetPosition(), tick.GetDigest()) {
 		return 0, fmt.Errorf("%w: the leader has another one at position %d of the log", fault.ErrDiverged, tick.GetPosition())
 	}
@@ -135,8 +144,38 @@ func (s *Service) request(ctx context.Context, req *peerv1.TickRequest) (*peerv1
 	if !ok {
 		return nil, fmt.Errorf("%w that this node has an address for", fault.ErrNoLeader)
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := s.whileLeads(ctx, leader)
 	defer cancel(nil)
+	res, err := peerv1connect.NewFreshnessServiceClient(s.Peers.HTTP, url).Tick(ctx, req)
+	if err != nil {
+		return nil, fmt.Errorf("ask the leader at %s for a tick: %w", url, err)
+	}
+	return res, nil
+}
+
+// LeaderPosition implements Leader.
+func (s *Service) LeaderPosition(ctx context.Context) (uint64, error) {
+	leader := s.Leader()
+	if leader == s.Self {
+		return s.FSM.View().Position(), nil
+	}
+	member, ok := s.FSM.View().Member(leader)
+	if !ok {
+		return 0, fault.ErrNoLeader
+	}
+	ctx, cancel := s.whileLeads(ctx, leader)
+	defer cancel(nil)
+	res, err := s.Peers.NodeStatus(ctx, member)
+	if err != nil {
+		return 0, fmt.Errorf("ask the leader %s for its position: %w", member.Name, err)
+	}
+	// An older leader reports only Raft's index. The state reaches that with the next tick at the latest.
+	return cmp.Or(res.GetPosition(), res.GetAppliedIndex()), nil
+}
+
+// whileLeads returns a context that ends when leader no longer leads.
+func (s *Service) whileLeads(ctx context.Context, leader string) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		watch := time.NewTicker(watchLeader)
 		defer watch.Stop()
@@ -151,9 +190,5 @@ func (s *Service) request(ctx context.Context, req *peerv1.TickRequest) (*peerv1
 			}
 		}
 	}()
-	res, err := peerv1connect.NewFreshnessServiceClient(s.Peers.HTTP, url).Tick(ctx, req)
-	if err != nil {
-		return nil, fmt.Errorf("ask the leader at %s for a tick: %w", url, err)
-	}
-	return res, nil
+	return ctx, cancel
 }

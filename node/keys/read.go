@@ -58,13 +58,23 @@ func (s *Service) readNow(level v1.VerifyRequest_Consistency) (reading, error) {
 	age, proved := s.cfg.Freshness.Age(state)
 	tooOld := checkAge(age, proved, before.Settings().MaxStaleness)
 	if tooOld != nil && level != v1.VerifyRequest_STALE_OK {
-		return reading{}, tooOld
+		return reading{}, s.explain(tooOld)
 	}
 	from := reading{view: state.View(), age: age, proved: proved, stale: tooOld != nil}
 	if level != v1.VerifyRequest_STALE_OK {
 		from.uncertainty = s.cfg.Uncertainty()
 	}
 	return from, nil
+}
+
+// explain replaces an error of checkAge if the cause is not a missing leader.
+func (s *Service) explain(tooOld error) error {
+	if s.cfg.Progress != nil {
+		if progress := s.cfg.Progress.CatchingUp(); progress != "" {
+			return fmt.Errorf("%w: this node is %s; ask another node", fault.ErrStale, progress)
+		}
+	}
+	return tooOld
 }
 
 // checkAge returns an error if the state can be older than the bound.

@@ -20,6 +20,12 @@ type Keyring interface {
 	Open(user string, random uint64, sealed []byte) (*secret.Key, error)
 }
 
+// Progress knows whether the node is catching up with the leader.
+type Progress interface {
+	// CatchingUp completes the sentence "this node is"; it is empty if the node is not known to be behind.
+	CatchingUp() string
+}
+
 // Freshness knows how old a state can be. freshness.Freshness is one.
 type Freshness interface {
 	// Age returns an upper bound on the age of state, and false if it is not known.
@@ -53,6 +59,8 @@ type Config struct {
 	// State returns the node's state.
 	State     func() *fsm.State
 	Freshness Freshness
+	// Progress explains a stale state in errors; it may be nil.
+	Progress Progress
 	// Settle waits until all nodes have applied a Revoke, or are too old to verify. It returns how many nodes have
 	// applied it, and how many have not. It is used only if Settler is nil.
 	Settle func(context.Context, fsm.Result) (applied, expired int, err error)

@@ -156,7 +156,8 @@ func (s *Service) NodeStatus(context.Context, *peerv1.NodeStatusRequest) (*peerv
 		unfit = err.Error()
 	}
 	return &peerv1.NodeStatusResponse{
-		NodeId: s.Self.ID, ClusterId: s.FSM.View().ClusterID(), Founding: founding, AppliedIndex: s.Raft.AppliedIndex(),
+		Position: s.FSM.View().Position(),
+		NodeId:   s.Self.ID, ClusterId: s.FSM.View().ClusterID(), Founding: founding, AppliedIndex: s.Raft.AppliedIndex(),
 		Process: s.process, UnfitToLead: unfit, MasterKeys: s.Keyring.IDs(), Replica: s.Self.Replica,
 	}, nil
 }

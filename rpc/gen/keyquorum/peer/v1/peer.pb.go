@@ -180,6 +180,8 @@ type NodeStatusResponse struct {
 	AppliedIndex uint64 `protobuf:"varint,4,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	// Identifies the process that answers, in case another process runs under the same node id.
 	Process []byte `protobuf:"bytes,5,opt,name=process,proto3" json:"process,omitempty"`
+	// Position of the node's state: the last entry with commands that it has applied. 0 from older nodes.
+	Position uint64 `protobuf:"varint,6,opt,name=position,proto3" json:"position,omitempty"`
 	// Why the node should not lead; empty if it may.
 	UnfitToLead string `protobuf:"bytes,20,opt,name=unfit_to_lead,json=unfitToLead,proto3" json:"unfit_to_lead,omitempty"`
 	// Ids of the master keys that the node holds, the newest last.
@@ -255,6 +257,13 @@ func (x *NodeStatusResponse) GetProcess() []byte {
 		return x.Process
 	}
 	return nil
+}
+
+func (x *NodeStatusResponse) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
 }
 
 func (x *NodeStatusResponse) GetUnfitToLead() string {
@@ -355,7 +364,10 @@ type TickResponse struct {
 	Position uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
 	// Hash of the leader's state at the position; 0 if unknown. A build that computes the hash in another way must use another
 	// field, because nodes whose hash differs from the majority's end.
-	Digest        uint64 `protobuf:"varint,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest uint64 `protobuf:"varint,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// For at least this long before the request, no leader had a request from the sender that can have made it fresh.
+	// A restarted node concludes when the leases of its earlier run end. 0 if unknown.
+	SilenceNanos  int64 `protobuf:"varint,20,opt,name=silence_nanos,json=silenceNanos,proto3" json:"silence_nanos,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -400,6 +412,13 @@ func (x *TickResponse) GetPosition() uint64 {
 func (x *TickResponse) GetDigest() uint64 {
 	if x != nil {
 		return x.Digest
+	}
+	return 0
+}
+
+func (x *TickResponse) GetSilenceNanos() int64 {
+	if x != nil {
+		return x.SilenceNanos
 	}
 	return 0
 }
@@ -988,14 +1007,15 @@ const file_keyquorum_peer_v1_peer_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"carried_ns\x18\x03 \x01(\x03R\tcarriedNs\"\x13\n" +
-	"\x11NodeStatusRequest\"\xb4\x02\n" +
+	"\x11NodeStatusRequest\"\xd0\x02\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x1a\n" +
 	"\bfounding\x18\x03 \x01(\bR\bfounding\x12#\n" +
 	"\rapplied_index\x18\x04 \x01(\x04R\fappliedIndex\x12\x18\n" +
-	"\aprocess\x18\x05 \x01(\fR\aprocess\x12\"\n" +
+	"\aprocess\x18\x05 \x01(\fR\aprocess\x12\x1a\n" +
+	"\bposition\x18\x06 \x01(\x04R\bposition\x12\"\n" +
 	"\runfit_to_lead\x18\x14 \x01(\tR\vunfitToLead\x12\x1f\n" +
 	"\vmaster_keys\x18\x1e \x03(\rR\n" +
 	"masterKeys\x12\x18\n" +
@@ -1004,10 +1024,11 @@ const file_keyquorum_peer_v1_peer_proto_rawDesc = "" +
 	"\vTickRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06waited\x18\x02 \x01(\bR\x06waited\x12\x18\n" +
-	"\agoodbye\x18\x03 \x01(\x04R\agoodbye\"B\n" +
+	"\agoodbye\x18\x03 \x01(\x04R\agoodbye\"g\n" +
 	"\fTickResponse\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x04R\x06digest\"\\\n" +
+	"\x06digest\x18\x02 \x01(\x04R\x06digest\x12#\n" +
+	"\rsilence_nanos\x18\x14 \x01(\x03R\fsilenceNanos\"\\\n" +
 	"\x0eAppliedRequest\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x04R\x06digest\x12\x16\n" +
