@@ -81,6 +81,7 @@ func (n *Node) warnings() []string {
 		abridged(n.certificateWarnings(), "certificates"),
 		abridged(n.apiTokenWarnings(), "API tokens"),
 		n.overload.Warnings(),
+		n.catchUpWarnings(),
 	)
 }
 

@@ -72,6 +72,7 @@ func (w *World) sinceFault() (time.Duration, bool) {
 func (w *World) carryOut(s Step) string {
 	return map[Fault]func(Step) string{
 		Crash: w.crash, Blackout: w.blackout,
+		CleanReturn: w.returns, CrashReturn: w.returns, SlowSnapshot: w.slowSnapshot,
 		Halves: w.halves, OneWay: w.oneWay, Bridge: w.bridge, Lone: w.lone,
 		Holding: w.holding, Slow: w.slow, Resets: w.resets, Messages: w.messages,
 		Pause: w.pause, WallJump: w.wallJump, Rate: w.rate,

@@ -51,6 +51,9 @@ const (
 	AppMove      Fault = "app-move"      // the node that gives an application its leases refuses its connections
 	AppRestart   Fault = "app-restart"   // an application crashes, or ends, and starts again
 	AppBalanced  Fault = "app-balanced"  // a round-robin balancer spreads an application's requests over the nodes
+	CleanReturn  Fault = "clean-return"  // a member with a snapshot returns long after an orderly stop
+	CrashReturn  Fault = "crash-return"  // the same after a crash
+	SlowSnapshot Fault = "slow-snapshot" // the leader takes new snapshots faster than it can send one
 	firstApp           = 100             // the first application, in place of a member
 	leaderTarget       = -1              // the member that leads when the step begins
 	none               = -2              // no member
@@ -73,6 +76,10 @@ type Plan struct {
 	// Before is a step before the workload starts; its Fault is empty if there is none.
 	Before Step
 	Steps  []Step
+	// After is a step after the cluster has healed; its Fault is empty if there is none.
+	After Step
+	// Old is set if all members have snapshots and truncated logs before the first fault.
+	Old bool
 }
 
 // Step is one fault.
@@ -154,6 +161,9 @@ func (p Plan) String() string {
 	for _, s := range p.Steps {
 		fmt.Fprintln(&b, s)
 	}
+	if p.After.Fault != "" {
+		fmt.Fprintln(&b, p.After)
+	}
 	return b.String()
 }
 
@@ -182,6 +192,7 @@ func NewPlan(seed uint64, opts Options) Plan {
 	}
 	p.Steps = (&planner{r: r, plan: &p, only: opts.Faults, free: make(map[string]time.Duration)}).steps()
 	p.extend(seed, opts)
+	p.planAge(seed, opts.Faults)
 	return p
 }
 
@@ -338,6 +349,9 @@ var odds = []struct {
 	{AppMove, 0, ""},
 	{AppRestart, 0, ""},
 	{AppBalanced, 0, ""},
+	{CleanReturn, 0, ""}, // added by planAge
+	{CrashReturn, 0, ""},
+	{SlowSnapshot, 0, ""},
 }
 
 // appFaults are about applications. No node may notice them.
@@ -351,7 +365,7 @@ func Drawn() []Fault {
 			drawn = append(drawn, o.fault)
 		}
 	}
-	return drawn
+	return append(drawn, lateFaults...)
 }
 
 func (p *planner) steps() []Step {

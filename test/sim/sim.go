@@ -172,8 +172,16 @@ func stacks() string {
 func (w *World) live() {
 	defer time.AfterFunc(longest, func() { w.stuck(longest) }).Stop()
 	if w.found() {
+		if w.plan.Old {
+			w.age(0)
+			w.note("all members have snapshots and truncated logs")
+		}
 		w.runFaults()
 		w.checkHealed()
+		if w.plan.After.Fault != "" {
+			w.runStep(w.plan.After)
+			w.checkHealed()
+		}
 	}
 	w.stop()
 	w.lasted = time.Since(w.began)

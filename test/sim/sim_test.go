@@ -190,3 +190,19 @@ func TestRare(t *testing.T) {
 		}
 	}
 }
+
+// TestReturns runs the faults in which a member returns to an old cluster.
+func TestReturns(t *testing.T) {
+	for _, f := range []sim.Fault{sim.CleanReturn, sim.CrashReturn, sim.SlowSnapshot} {
+		for seed := range number(t, "KEYQUORUM_SEEDS", 1) {
+			t.Run(fmt.Sprintf("%s/%d", f, seed), func(t *testing.T) {
+				t.Parallel()
+				r := sim.Run(t, seed, sim.Options{Faults: []sim.Fault{f}, Duration: 3 * time.Second})
+				add(r)
+				if len(r.Violations) > 0 || r.Bit[f] == 0 {
+					t.Errorf("%d violations, and %d faults bit\n%s", len(r.Violations), r.Bit[f], r.Story())
+				}
+			})
+		}
+	}
+}

@@ -32,6 +32,8 @@ type injector struct {
 	hits atomic.Int64
 	// standstill applies to the next snapshot that is sent; nil for none.
 	standstill atomic.Pointer[standstill]
+	// snapshotDelay is how much longer the transfer of each snapshot takes.
+	snapshotDelay atomic.Int64
 	// repeatedSnapshots counts snapshots that were sent a second time, installed those that a member has installed.
 	repeatedSnapshots, installed atomic.Int64
 
@@ -255,6 +257,9 @@ func (w *wire) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args
 	if s := w.injector.standstill.Swap(nil); s != nil {
 		s.sender <- w.id
 		data = io.MultiReader(s, data)
+	}
+	if d := w.injector.snapshotDelay.Load(); d > 0 && !w.wait(time.Duration(d)) {
+		return errLost
 	}
 	err := w.Inner.InstallSnapshot(id, target, args, resp, data)
 	if err == nil && resp.Success {
