@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/keyquorum/keyquorum/node"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/cluster"
@@ -204,5 +206,33 @@ func TestADistantFollowerKeepsUpWithManySmallEntries(t *testing.T) {
 		if got := far.View().Position(); got < written {
 			t.Errorf("a second after the last write, the follower is at %d of %d", got, written)
 		}
+	})
+}
+
+// laggingLogs takes 400 ms to store entries.
+type laggingLogs struct{ raft.LogStore }
+
+func (l laggingLogs) StoreLogs(entries []*raft.Log) error {
+	time.Sleep(400 * time.Millisecond)
+	return l.LogStore.StoreLogs(entries)
+}
+
+func TestANodeThatAlwaysLagsStillBecomesReady(t *testing.T) {
+	in(t, func(t *testing.T) {
+		lagging := false
+		c := cluster.New(t, 3, cluster.Options{Config: func(cfg *node.Config) {
+			if lagging {
+				cfg.Logs = laggingLogs{cfg.Logs}
+			}
+		}})
+		leader, m := c.Leader(), c.Follower()
+		c.Shutdown(m)
+		lagging = true
+		c.Restart(m)
+		c.Await("the node to be ready", func() bool {
+			leader.MustIssue(t, "ada", time.Hour)
+			time.Sleep(50 * time.Millisecond)
+			return m.Ready() == nil
+		})
 	})
 }
