@@ -41,6 +41,7 @@ func (c *cluster) Status(context.Context, *v1.StatusRequest) (*v1.StatusResponse
 		AwaitedVoters: uint32(c.AwaitedVoters()),
 		WantedVoters:  uint32(view.Settings().WantedVoters),
 		Ready:         true,
+		CatchingUp:    n.catchingUp() != "",
 		Timing:        n.cfg.Timing.Name(),
 		TimingAdvice:  n.timing.Advice(),
 	}

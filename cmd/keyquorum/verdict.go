@@ -10,6 +10,9 @@ import (
 
 // judge returns the state of the cluster in one sentence, with what to do. The error sets the exit code; nil if the cluster is healthy.
 func judge(asked *v1.StatusResponse, rows []row) (text string, err error) {
+	if asked.GetCatchingUp() && asked.GetClusterId() == "" {
+		return "CATCHING UP: " + asked.GetNotReadyBecause(), cli.ErrNo
+	}
 	if voters := asked.GetAwaitedVoters(); voters > 0 {
 		return fmt.Sprintf("QUORUM LOST: this node has started, but too few of the %d voters answer it: start the others. "+
 			"No data is lost: the node has users and settings again once %d voters are running", voters, voters/2+1), cli.ErrUnsettled
@@ -85,7 +88,7 @@ func tallyOf(rows []row) (t tally) {
 			t.voters++
 		}
 		switch {
-		case voter && (r.view == nil || t.led && r.view.GetLeaderId() == ""):
+		case voter && (r.view == nil || t.led && r.view.GetLeaderId() == "" && !r.view.GetCatchingUp()):
 			t.silent = append(t.silent, r.name())
 		case r.member.GetJoining():
 			t.joining = append(t.joining, r.name())

@@ -367,7 +367,9 @@ type StatusResponse struct {
 	// Number of lease holders, including those that are not listed.
 	LeaseHoldersTotal uint32 `protobuf:"varint,25,opt,name=lease_holders_total,json=leaseHoldersTotal,proto3" json:"lease_holders_total,omitempty"`
 	// The setting wanted-voters.
-	WantedVoters  uint32 `protobuf:"varint,26,opt,name=wanted_voters,json=wantedVoters,proto3" json:"wanted_voters,omitempty"`
+	WantedVoters uint32 `protobuf:"varint,26,opt,name=wanted_voters,json=wantedVoters,proto3" json:"wanted_voters,omitempty"`
+	// The node is receiving a snapshot, or is too far behind the leader to verify. warnings has its progress.
+	CatchingUp    bool `protobuf:"varint,40,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -568,6 +570,13 @@ func (x *StatusResponse) GetWantedVoters() uint32 {
 		return x.WantedVoters
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetCatchingUp() bool {
+	if x != nil {
+		return x.CatchingUp
+	}
+	return false
 }
 
 // LeaseHolder is a client or gateway that may verify tokens from its cache.
@@ -1901,7 +1910,7 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12'\n" +
 	"\x0falready_founded\x18\x02 \x01(\bR\x0ealreadyFounded\"\x0f\n" +
-	"\rStatusRequest\"\x97\a\n" +
+	"\rStatusRequest\"\xb8\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12(\n" +
@@ -1929,7 +1938,9 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\x16writes_refused_because\x18\x17 \x01(\tR\x14writesRefusedBecause\x12>\n" +
 	"\rlease_holders\x18\x18 \x03(\v2\x19.keyquorum.v1.LeaseHolderR\fleaseHolders\x12.\n" +
 	"\x13lease_holders_total\x18\x19 \x01(\rR\x11leaseHoldersTotal\x12#\n" +
-	"\rwanted_voters\x18\x1a \x01(\rR\fwantedVoters\"\x80\x01\n" +
+	"\rwanted_voters\x18\x1a \x01(\rR\fwantedVoters\x12\x1f\n" +
+	"\vcatching_up\x18( \x01(\bR\n" +
+	"catchingUp\"\x80\x01\n" +
 	"\vLeaseHolder\x12\x1e\n" +
 	"\n" +
 	"credential\x18\x01 \x01(\tR\n" +
