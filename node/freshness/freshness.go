@@ -164,7 +164,7 @@ func (f *Freshness) startRound() *round {
 	defer f.mu.Unlock()
 	r := f.next
 	if r == nil {
-		r = &round{waited: f.returning(), done: make(chan struct{})} // revocations can wait for a returning node
+		r = &round{done: make(chan struct{})}
 	}
 	f.next = nil
 	select {

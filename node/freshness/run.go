@@ -85,7 +85,7 @@ func (f *Freshness) once(ctx context.Context) bool {
 var errSuperseded = errors.New("another round is waited for")
 
 func (f *Freshness) await(r *round, proved <-chan error, cancel context.CancelFunc) error {
-	if r.waited {
+	if r.waited || f.returning() { // only the first tick after an outage reports its length
 		return <-proved
 	}
 	select {
