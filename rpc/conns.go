@@ -68,6 +68,7 @@ func (l *connLimits) track(c net.Conn, state http.ConnState) {
 		if ok && !conn.authenticated.Load() && secured.ConnectionState().NegotiatedProtocol == "h2" {
 			conn.inStrangers.Store(l.strangers.Add(secured.NetConn())) // closing a tls.Conn can block
 		}
+	case http.StateNew, http.StateIdle:
 	case http.StateClosed, http.StateHijacked:
 		l.open.Delete(c)
 		conn.inAll.Release()

@@ -11,8 +11,10 @@ import (
 )
 
 const (
-	// maxCalls fills the two log entries that a leader has in flight. minCalls is the lowest that a limit falls.
-	minCalls, maxCalls = 16, 512
+	// maxWrites fills the two log entries that a leader has in flight, and most of the next.
+	maxWrites = 704
+	// minCalls is the lowest that a limit falls.
+	minCalls = 16
 	// maxQueued limits the calls that wait in a lane.
 	maxQueued = 8192
 	// A call waits up to burstWait. A queue that has not been empty for standingAfter is overload, not a burst: a long
@@ -45,8 +47,8 @@ type lane struct {
 // Lease renewals and probes use no lane, so they never wait.
 func newLanes() [kindCount]*lane {
 	return [kindCount]*lane{
-		quick: {most: maxCalls}, write: {most: maxCalls}, bulk: {most: maxCalls / 2},
-		revocation: {most: maxCalls * 3 / 4, patient: true}, founding: {most: minCalls},
+		quick: {most: 512}, write: {most: maxWrites}, bulk: {most: 256},
+		revocation: {most: 352, patient: true}, founding: {most: minCalls},
 	}
 }
 

@@ -11,14 +11,14 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/certs"
-	"github.com/keyquorum/keyquorum/internal/conns"
+	"github.com/keyquorum/keyquorum/internal/dials"
 )
 
 const (
 	// dialTimeout leaves time to send one lost packet again.
 	dialTimeout = 1500 * time.Millisecond
 	// idlePerNode keeps the HTTP/1.1 connections of a full lane, whose responses arrive together.
-	idlePerNode = maxCalls
+	idlePerNode = maxWrites
 	// idleTimeout is how long an idle connection is kept. Proxies and load balancers close idle connections too, mostly after 60 s or
 	// more. The client has to be first: a request that is sent while a proxy closes the connection is lost.
 	idleTimeout = 30 * time.Second
@@ -53,7 +53,7 @@ func newTransport(dial dialer, source *certs.Source) *transport {
 			IdleConnTimeout:        idle,
 			MaxResponseHeaderBytes: maxHeaderBytes,
 		}
-		return &pool{conns.ShareDials(t), t}
+		return &pool{dials.Share(t), t}
 	}
 	base := newPool(idleTimeout)
 	if source == nil {

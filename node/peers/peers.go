@@ -14,6 +14,7 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/conns"
+	"github.com/keyquorum/keyquorum/internal/dials"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1/peerv1connect"
 )
@@ -57,7 +58,7 @@ func New(dial conns.Dial, secure *certs.Source, address func(id string) (string,
 	}
 	return &Peers{
 		address: address, conns: open, scheme: scheme,
-		HTTP: &http.Client{Transport: transport}, Forwarding: &http.Client{Transport: conns.ShareDials(transport)},
+		HTTP: &http.Client{Transport: transport}, Forwarding: &http.Client{Transport: dials.Share(transport)},
 	}
 }
 

@@ -34,8 +34,9 @@ func BenchmarkOverload(b *testing.B) {
 	defer stop()
 	f.calls.Go(func() { f.offer(flooding, 5*capacity) })
 	var logouts []time.Duration
+	pace := time.Tick(20 * time.Millisecond)
 	for b.Loop() {
-		for end := time.Now().Add(time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		for end := time.Now().Add(time.Second); time.Now().Before(end); <-pace {
 			start := time.Now()
 			if err := f.app.RevokeUser(ctx, user(len(logouts))); err != nil {
 				b.Error(err)
@@ -126,7 +127,8 @@ func (f *flood) offer(ctx context.Context, perSecond float64) {
 			}
 		})
 	}
-	for start, n := time.Now(), 0.0; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+	pace := time.Tick(time.Millisecond)
+	for start, n := time.Now(), 0.0; ctx.Err() == nil; <-pace {
 		for until := perSecond * time.Since(start).Seconds(); n < until; n++ {
 			select {
 			case due <- struct{}{}:

@@ -1,4 +1,5 @@
-package conns
+// Package dials keeps a burst of HTTPS requests from becoming a burst of TLS handshakes.
+package dials
 
 import (
 	"context"
@@ -17,13 +18,13 @@ const maxDialWait = 500 * time.Millisecond
 
 var errNotNeeded = errors.New("the request no longer needs a connection")
 
-// ShareDials makes concurrent requests wait for one new HTTP/2 connection. It replaces t's DialTLSContext, which must
+// Share makes concurrent requests wait for one new HTTP/2 connection. It replaces t's DialTLSContext, which must
 // be set, and applies to the requests that are sent through the result.
 //
 // By itself, net/http dials once for each request that finds no free stream, and closes all but one of the connections
 // after their handshakes. Its settings do not help: MaxConnsPerHost would also limit HTTP/1.1 to as many requests, and
 // StrictMaxConcurrentRequests counts waiting requests as streams, so that they block each other.
-func ShareDials(t *http.Transport) http.RoundTripper {
+func Share(t *http.Transport) http.RoundTripper {
 	s := &sharer{transport: t, dial: t.DialTLSContext, hosts: make(map[string]*host)}
 	t.DialTLSContext = s.dialInTurn
 	return s
@@ -31,7 +32,7 @@ func ShareDials(t *http.Transport) http.RoundTripper {
 
 type sharer struct {
 	transport *http.Transport
-	dial      Dial
+	dial      func(ctx context.Context, network, address string) (net.Conn, error)
 
 	mu    sync.Mutex
 	hosts map[string]*host // by address
