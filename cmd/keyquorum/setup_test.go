@@ -128,6 +128,7 @@ func TestSetupForSeparateMachinesWritesCompleteSettings(t *testing.T) {
 	for name, want := range map[string][]string{
 		"n1/serve.yaml": {
 			`advertise: "n1.internal"`, `join: "n1.internal:7402,[fd00::2]:7402"`, `listen: "0.0.0.0:7400"`, `keyring: "/etc/keyquorum/keyring"`, `data-dir: "/var/lib/keyquorum"`,
+			`audit-keep-size: "4GiB"`,
 		},
 		"n2/serve.yaml":        {`advertise: "fd00::2"`, `gossip-listen: "[::]:7402"`},
 		"operator/client.yaml": {`addr: "n1.internal:7400,[fd00::2]:7400"`, `tls-key: "` + dir + `/operator/tls.key"`},
