@@ -29,23 +29,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return nil
 		})
 	}
-	start("clock", n.clock.Run)
-	start("leadership", n.watchLeadership)
-	start("reach", n.reach.Run)
-	start("placement", n.placement.Run)
-	start("timing", n.timing.Run)
-	start("membership", n.members.KeepMember)
-	start("voters", n.members.AwaitVoters)
-	start("keyring", n.checkKeyring)
-	start("keyring's provider", n.watcher.Run)
-	start("ticks", n.ticks.Run)
-	start("freshness", n.freshness.Run)
-	start("revocation", n.revocation.Run)
-	start("leases", func(ctx context.Context) error { n.leases.Watch(ctx, n.fsm); return nil })
-	start("divergence", n.divergence.Run)
-	start("audit", n.trail.Run)
-	start("audit retention", func(ctx context.Context) error { return n.trail.Expire(ctx, n.clock) })
-	start("disk space", n.space.Run)
+	n.startTasks(start)
 
 	var log errgroup.Group // outlives the tasks: they propose until they are done
 	proposing, stopProposing := context.WithCancel(context.WithoutCancel(ctx))
@@ -73,6 +57,27 @@ func (n *Node) Run(ctx context.Context) error {
 		ended <- errors.Join(err, log.Wait(), n.close(), probes.Wait())
 	}()
 	return n.joined(halted, ended)
+}
+
+// startTasks starts the background work that every member does.
+func (n *Node) startTasks(start func(what string, run func(context.Context) error)) {
+	start("clock", n.clock.Run)
+	start("leadership", n.watchLeadership)
+	start("reach", n.reach.Run)
+	start("placement", n.placement.Run)
+	start("timing", n.timing.Run)
+	start("membership", n.members.KeepMember)
+	start("voters", n.members.AwaitVoters)
+	start("keyring", n.checkKeyring)
+	start("keyring's provider", n.watcher.Run)
+	start("ticks", n.ticks.Run)
+	start("freshness", n.freshness.Run)
+	start("revocation", n.revocation.Run)
+	start("leases", func(ctx context.Context) error { n.leases.Watch(ctx, n.fsm); return nil })
+	start("divergence", n.divergence.Run)
+	start("audit", n.trail.Run)
+	start("audit retention", func(ctx context.Context) error { return n.trail.Expire(ctx, n.clock) })
+	start("disk space", n.space.Run)
 }
 
 // sayGoodbye lets revocations no longer wait for this node. It says nothing if the node ends because of an error, or if callers can still
