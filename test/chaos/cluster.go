@@ -67,6 +67,8 @@ type cluster struct {
 	apps []*client.Client
 	// gateway is one more such application.
 	gateway *gateway
+	// config is the applications'.
+	config client.Config
 	// ca is the file with the certificates of the cluster's CA.
 	ca     string
 	began  time.Time
@@ -128,15 +130,15 @@ func newCluster(ctx context.Context, nodes []container, operator string) (c *clu
 		}
 		c.nodes, addresses = append(c.nodes, n), append(addresses, address)
 	}
-	config := client.Config{Addrs: addresses, CAFile: own.CA, CertFile: own.Certificate, KeyFile: own.Key, WrapTransport: judge.Answers}
+	c.config = client.Config{Addrs: addresses, CAFile: own.CA, CertFile: own.Certificate, KeyFile: own.Key, WrapTransport: judge.Answers}
 	for range apps {
-		app, err := client.New(config)
+		app, err := client.New(c.config)
 		if err != nil {
 			return nil, err
 		}
 		c.apps = append(c.apps, app)
 	}
-	if c.gateway, err = startGateway(ctx, config); err != nil {
+	if c.gateway, err = startGateway(ctx, "127.0.0.1:7480", c.config); err != nil {
 		return nil, err
 	}
 	c.app, err = rpcclient.New(addresses, files, rpcclient.WithoutDiscovery(), rpcclient.WithTimeout(0), counted)

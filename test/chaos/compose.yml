@@ -34,6 +34,10 @@ x-settings: &settings
   KEYQUORUM_RAFT_LISTEN: 0.0.0.0:7401
   KEYQUORUM_GOSSIP_LISTEN: 0.0.0.0:7402
   KEYQUORUM_PROBE_LISTEN: 0.0.0.0:7403
+  # The cluster ages within seconds: nodes restart from snapshots, and a long outage outlasts the leader's log.
+  KEYQUORUM_SNAPSHOT_INTERVAL: 5s
+  KEYQUORUM_SNAPSHOT_THRESHOLD: "128"
+  KEYQUORUM_TRAILING_LOGS: "256"
   KEYQUORUM_JOIN: node1.peers:7402,node2.peers:7402,node3.peers:7402,node4.peers:7402,node5.peers:7402
 
 services:

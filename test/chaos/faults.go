@@ -66,6 +66,9 @@ var faults = []fault{
 		return nil
 	}, starved)},
 
+	{name: "burst", row: "callers", who: voters, begin: burst},
+	{name: "crash-loop", row: "callers", who: voters, begin: crashLoop},
+
 	{name: "disconnect", row: "network", who: voters, unsafe: true, begin: disconnected},
 
 	{name: "cut", row: "links", who: members, begin: beside("cut off from the others", "cut", "--peers")},

@@ -15,9 +15,6 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 )
 
-// gatewayAddress is on the loopback interface of this program's own container.
-const gatewayAddress = "127.0.0.1:7480"
-
 // gateway is a "keyquorum gateway" process, and a handler that passes requests to it.
 type gateway struct {
 	http.Handler
@@ -25,13 +22,13 @@ type gateway struct {
 }
 
 // startGateway starts a gateway with the nodes and credentials of cfg, and waits until it listens.
-func startGateway(ctx context.Context, cfg client.Config) (*gateway, error) {
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: gatewayAddress})
+func startGateway(ctx context.Context, address string, cfg client.Config) (*gateway, error) {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address})
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, err error) {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 	}
 	g := &gateway{proxy, exec.CommandContext(context.WithoutCancel(ctx), "/keyquorum", "gateway",
-		"--listen", gatewayAddress, "--addr", strings.Join(cfg.Addrs, ","),
+		"--listen", address, "--addr", strings.Join(cfg.Addrs, ","),
 		"--tls-ca", cfg.CAFile, "--tls-cert", cfg.CertFile, "--tls-key", cfg.KeyFile)}
 	var log strings.Builder
 	g.process.Stderr = &log
@@ -41,7 +38,7 @@ func startGateway(ctx context.Context, cfg client.Config) (*gateway, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for pause(ctx, lookEvery) == nil {
-		if conn, err := new(net.Dialer).DialContext(ctx, "tcp", gatewayAddress); err == nil {
+		if conn, err := new(net.Dialer).DialContext(ctx, "tcp", address); err == nil {
 			return g, conn.Close()
 		}
 	}

@@ -95,8 +95,6 @@ func checkLimits(_ context.Context, r *run) (found []judge.Violation) {
 		switch {
 		case o.Kind == judge.Verify:
 			what = "P9: a node accepted an API token that had been revoked"
-		case o.Outcome != judge.OK && o.Began.Sub(r.began) < 2*r.rules.MaxStaleness:
-			continue // the node's state could be older than the API token
 		case o.Outcome != judge.OK:
 			what = "limits: a node did not know a valid API token"
 		}

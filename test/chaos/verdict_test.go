@@ -66,14 +66,14 @@ func TestAFaultThatIsNotRun(t *testing.T) {
 	}
 }
 
-func TestANodeMayLearnOfAnAPITokenLate(t *testing.T) {
+func TestNodesMustKnowAnAPITokenFromItsCreation(t *testing.T) {
 	r := &run{cluster: &cluster{began: time.Now()}, rules: judge.Rules{MaxStaleness: 5 * time.Second}}
 	for _, after := range []time.Duration{time.Second, 11 * time.Second} {
 		o := r.intruder.succeeded.Begin(judge.Issue, "ada")
 		o.Outcome, o.Began = judge.Failed, r.began.Add(after)
 		r.intruder.succeeded.End(o)
 	}
-	if found := checkLimits(t.Context(), r); len(found) != 1 || found[0].Ops[0].Began.Sub(r.began) != 11*time.Second {
+	if found := checkLimits(t.Context(), r); len(found) != 2 {
 		t.Error(found)
 	}
 }

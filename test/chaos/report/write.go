@@ -39,6 +39,7 @@ var promises = []struct{ ID, Name, Text string }{
 	{"P9", "revoked API tokens", "Once an API token is revoked, no node does anything for it."},
 	{"limits", "of API tokens", "An API token does nothing beyond its limits."},
 	{"recovery", "of the cluster", "After each fault, all nodes are ready again."},
+	{"availability", "for healthy callers", "A burst is served in part, and a crashing client costs no other its lease."},
 }
 
 // Verdict returns the verdict, and a sentence with the verdict and the broken promises.
