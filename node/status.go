@@ -71,6 +71,7 @@ func (n *Node) writable() error {
 		n.leaderWritable(),
 		n.space.CheckIssue(),
 		n.fresh(),
+		n.overload.RefusesWrites(),
 	)
 }
 

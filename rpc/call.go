@@ -19,6 +19,8 @@ type call struct {
 	id string
 	// kind names the limit that the request counts against.
 	kind string
+	// writes is set if the procedure changes the state.
+	writes bool
 	// who is the caller.
 	who *caller
 	// forwarded is set if another node sent the request on to this one.

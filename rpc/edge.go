@@ -97,6 +97,7 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		to = e.forwarded[to.limit.class]
 	}
 	c.kind = to.limit.name
+	c.writes = c.forwarded || to.limit.class == writes || to.limit.class == revocations
 	if known {
 		if err := e.authorize(w, r, c, to); err != nil {
 			e.refuseUnread(w, r, c, err)

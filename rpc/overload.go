@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -12,6 +13,17 @@ type Overload struct {
 	mu           sync.Mutex
 	at           time.Time
 	kind, caller string
+	writeAt      time.Time // of the last refused write
+}
+
+// RefusesWrites returns an error if a write was refused in the last five seconds.
+func (o *Overload) RefusesWrites() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if time.Since(o.writeAt) > 5*time.Second {
+		return nil
+	}
+	return errors.New("some writes exceed the limits of this node or of their caller: reduce the load")
 }
 
 // Warnings returns a warning for operators if a request was refused in the last minute.
@@ -33,4 +45,7 @@ func (m *metrics) noteOverload(c *call) {
 	m.overload.mu.Lock()
 	defer m.overload.mu.Unlock()
 	m.overload.at, m.overload.kind, m.overload.caller = time.Now(), c.kind, c.who.actor
+	if c.writes {
+		m.overload.writeAt = m.overload.at
+	}
 }

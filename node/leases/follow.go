@@ -109,7 +109,7 @@ func (b *Book) record(id holderID, address string, req *v1.FollowRequest) (poll 
 		if !b.makeRoom(now) {
 			return nil, fmt.Errorf("%w: this node has leases for %d callers already", fault.ErrOverloaded, maxHolders)
 		}
-		h = &holder{source: source{id.credential, address}, unknownCache: true}
+		h = &holder{source: source{b.withName(id.credential), address}, unknownCache: true}
 		h.probationEnds = now + probation
 		b.holders[id] = h
 	}

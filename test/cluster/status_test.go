@@ -149,3 +149,43 @@ func TestANewAPITokenIsUnknownToNoNode(t *testing.T) {
 		}
 	})
 }
+
+func TestStatusReportsWritesRefusedByOverload(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c := newOverloadedCluster(t, 64)
+		stop := c.offer(t, 1000)
+		time.Sleep(2 * time.Second)
+		if got := reportedBy(t, c.entry).GetWritesRefusedBecause(); !strings.Contains(got, "limits") {
+			t.Errorf("after %d refusals, status gives the reason %q", c.refusals.Load(), got)
+		}
+		stop()
+		time.Sleep(6 * time.Second)
+		if got := reportedBy(t, c.entry).GetWritesRefusedBecause(); got != "" {
+			t.Errorf("after the burst: %s", got)
+		}
+	})
+}
+
+func TestStatusNamesTheAPITokenOfALeaseHolder(t *testing.T) {
+	in(t, func(t *testing.T) {
+		m := cluster.New(t, 1, cluster.Options{}).Leader()
+		made, err := m.Node().Services.Access.CreateAPIToken(cluster.As(t.Context()), &v1.CreateAPITokenRequest{
+			Name: "shop", Roles: []v1.APIToken_Role{v1.APIToken_VERIFIER}, NeverExpires: true,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		req := &v1.FollowRequest{CallerId: make([]byte, 16), Begins: true}
+		for range 2 { // the first response has no lease
+			res, err := m.Node().Services.Leases.Follow(withAPIToken(t.Context(), made.GetId()), req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			req.NodeId, req.Seen = res.GetNodeId(), res.GetThrough()
+		}
+		got := reportedBy(t, m).GetLeaseHolders()
+		if len(got) != 1 || got[0].GetCredential() != "token:"+made.GetId()+" (shop)" {
+			t.Errorf("lease holders: %v", got)
+		}
+	})
+}
