@@ -6,13 +6,18 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/freshness"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/cluster"
@@ -32,7 +37,11 @@ func logOut(t *testing.T, c *cluster.Cluster, req *v1.RevokeRequest) *v1.Finalit
 
 func TestALogoutWaitsOnlyForHoldersOfItsUser(t *testing.T) {
 	in(t, func(t *testing.T) {
-		c := cluster.New(t, 3, cluster.Options{})
+		registries := make(map[string]*prometheus.Registry)
+		c := cluster.New(t, 3, cluster.Options{Config: func(cfg *node.Config) {
+			registries[cfg.Name] = prometheus.NewRegistry()
+			cfg.Registry = registries[cfg.Name]
+		}})
 		m := c.Follower()
 		bob := m.MustIssue(t, "bob", time.Hour)
 		hungService(t, c, m)
@@ -55,6 +64,15 @@ func TestALogoutWaitsOnlyForHoldersOfItsUser(t *testing.T) {
 		c.Kill(m)
 		if f := logOut(t, c, &v1.RevokeRequest{User: "bob"}); f.GetWaitedFor() != "node "+m.Name {
 			t.Errorf("after a node's crash: %v", f)
+		}
+		scraped := httptest.NewRecorder()
+		promhttp.HandlerFor(registries[c.Leader().Name], promhttp.HandlerOpts{}).
+			ServeHTTP(scraped, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", http.NoBody))
+		for _, cause := range []string{"client", "node"} {
+			want := fmt.Sprintf("keyquorum_slow_revocations_total{waited_for=%q} 1\n", cause)
+			if !strings.Contains(scraped.Body.String(), want) {
+				t.Errorf("the leader's metrics lack %s", want)
+			}
 		}
 	})
 }
