@@ -41,6 +41,23 @@ func TestAVerificationThatWasHeldUpDoesNotAccept(t *testing.T) {
 	}
 }
 
+// A verification begins without a lease. If it is held up, a response arrives that ends the key and grants a lease.
+func TestANewLeaseDoesNotCoverADroppedVerdict(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, accepted := newMemory(nil, 8), make(chan bool)
+		m.put("token", &verdict{verified: Verified{keyID: "key"}, until: time.Now().Add(time.Hour)})
+		go func() { accepted <- m.verified("token", new(Verified)) }()
+		synctest.Wait()
+		m.apply(&v1.FollowResponse{
+			Through: 2, EndedKeyIds: []string{"key"}, Time: timestamppb.Now(), Lease: durationpb.New(time.Minute),
+		}, time.Now(), 1)
+		if <-accepted {
+			t.Error("the token of an ended key is accepted")
+		}
+	})
+}
+
 // A lease ends by the time of the verification.
 func TestALeaseEnds(t *testing.T) {
 	t.Parallel()

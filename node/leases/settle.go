@@ -31,7 +31,10 @@ func (b *Book) Settle(ctx context.Context, position uint64) uint64 {
 		}
 		select {
 		case <-acknowledged:
-			time.Sleep(ackBatch)
+			select {
+			case <-time.After(ackBatch):
+			case <-ctx.Done():
+			}
 		case <-time.After(next):
 		case <-ctx.Done():
 			return done

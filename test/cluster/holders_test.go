@@ -107,6 +107,16 @@ func TestARetriedLogoutWaitsForHolders(t *testing.T) {
 	}
 }
 
+func TestALogoutWaitsForTheLeadersOwnHolders(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c := cluster.New(t, 3, cluster.Options{})
+		s, token := hungService(t, c, c.Leader())
+		if logOut(t, c, &v1.RevokeRequest{User: "ada"}); s.verifies(t, token) {
+			t.Error("the service accepts the token after the logout")
+		}
+	})
+}
+
 // A node of an earlier release ignores the request for a report.
 func TestALogoutWaitsForANodeThatSendsNoReport(t *testing.T) {
 	in(t, func(t *testing.T) {

@@ -28,7 +28,6 @@ var options = map[string]sim.Options{
 	"freshness-by-verify-leader":              only(sim.Comeback),
 	"freshness-kept-over-a-restart":           only(sim.Crash, sim.Blackout),
 	"ended-remembered":                        revoking(sim.AppMove),
-	"leader-too":                              revoking(sim.AppPause),
 	"leader-that-cannot-be-asked":             only(sim.Port),
 	"lease-from-question":                     revoking(sim.AppPause),
 	"drop-before-lease":                       revoking(sim.AppPause),
@@ -43,7 +42,6 @@ var options = map[string]sim.Options{
 	"sync-lost":                               only(sim.Crash, sim.Blackout),
 	"ticks-of-earlier-leaders-forgotten":      only(sim.Lone, sim.Halves, sim.OneWay, sim.Pause),
 	"tokens-issued-before-all-have-the-time":  only(sim.ClocksOff),
-	"lease-before-verdict":                    revoking(sim.AppPause),
 	"waiter-joins-a-round-already-asked":      only(sim.Slow, sim.Halves, sim.Lone, sim.OneWay),
 }
 
@@ -64,6 +62,8 @@ var tests = map[string][2]string{
 	"goodbye-after-leases":      {"test/cluster", "TestARevocationWaitsForTheLeasesOfANodeThatWasStopped"},
 	"jump-of-the-time-not-told": {"test/cluster", "TestNoServiceAcceptsWhatWasRevokedAfterTheClocksWereSetForward"},
 	"held-less-a-fifth":         {"node/leases", "TestALeaseEndsBeforeTheNodeStopsWaiting"},
+	"leader-too":                {"test/cluster", "TestALogoutWaitsForTheLeadersOwnHolders"},
+	"lease-before-verdict":      {"client", "TestANewLeaseDoesNotCoverADroppedVerdict"},
 	"lease-before-goodbye":      {"client", "TestAClientThatSaysGoodbyeUsesNoLease"},
 	"lease-within-age":          {"node/leases", "TestALeaseEndsBeforeTheNodeStopsWaiting"},
 	"lost-is-new":               {"node/leases", "TestOnlyCallersWithAVerdictAreAsked"},
