@@ -165,7 +165,7 @@ sim: ## Simulate SEEDS clusters under faults, from seed FROM on; the last line h
 .PHONY: planted
 planted: ## Plant each known fault in the code, and see which check catches it; takes minutes
 	test/planted/overlay
-	$(GO) test -c -overlay bin/_planted/overlay.json -o bin/_planted/ ./client ./node/freshness ./node/leases ./test/cluster
+	$(GO) test -c -overlay bin/_planted/overlay.json -o bin/_planted/ ./client ./node/consensus/raftnet ./node/freshness ./node/leases ./test/cluster
 	$(GO) test -tags planted -overlay bin/_planted/overlay.json -count 1 -v -timeout 30m -run 'TestPlanted$$' ./test/planted
 
 .PHONY: million

@@ -131,7 +131,7 @@ func hunt(f string) catch {
 	if t, ok := tests[f]; ok {
 		return tested(f, t[0], t[1])
 	}
-	c := watched(f, f, max(1, begins[f]), most)
+	c := watched(f, f, 1, most)
 	for c.Stuck && c.Seeds < most { // a fault can keep a world from ending, which does not count as found by a check
 		next := watched(f, f, c.Seeds+1, most)
 		next.cpu += c.cpu
@@ -238,6 +238,7 @@ var kinds = []struct{ text, check string }{
 	{"differ", "states differ"},
 	{"ended by itself", "a member ended"},
 	{"a majority does not serve", "a majority serves"},
+	{"return: ", "a member returns"},
 	{"settle", "does not settle"},
 	{"no write for", "no writes with a majority"},
 }

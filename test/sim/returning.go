@@ -73,14 +73,14 @@ func (w *World) returns(s Step) string {
 		w.checkLogOut(m)
 	}
 	if !m.ready() {
-		w.violation("%s is not ready %v after its return", m.host, slowestReturn)
+		w.violation("return: %s is not ready %v after its return", m.host, slowestReturn)
 	}
 	others := slices.DeleteFunc(slices.Clone(w.members[:w.plan.Nodes]), func(o *member) bool { return o == m || o.leads() })
 	for _, other := range others[:w.plan.Nodes/2] {
 		other.crash()
 	}
 	if !w.filler("filler", 30*time.Second) {
-		w.violation("a majority with %s, which has returned, takes no write", m.host)
+		w.violation("return: a majority with %s, which has returned, takes no write", m.host)
 	}
 	return proof
 }
@@ -94,7 +94,7 @@ func (w *World) checkLogOut(behind *member) {
 		return n.Services.Tokens.Revoke(as(ctx), &v1.RevokeRequest{User: "filler"})
 	})
 	if took := time.Since(begun); err != nil || took > slowestLogOut {
-		w.violation("a log-out took %v while %s returned (error: %v)", took, behind.host, err)
+		w.violation("return: a log-out took %v while %s returned (error: %v)", took, behind.host, err)
 	}
 }
 
@@ -112,7 +112,7 @@ func (w *World) slowSnapshot(s Step) string {
 	before := w.injector.installed.Load()
 	m.start()
 	if !w.writeUntil(transfer+slowestReturn, func() bool { w.checkLogOut(m); return m.ready() }) {
-		w.violation("%s has not caught up after one slow snapshot", m.host)
+		w.violation("return: %s has not caught up after one slow snapshot", m.host)
 	}
 	if w.injector.installed.Load() == before {
 		return ""

@@ -175,7 +175,7 @@ func TestKept(t *testing.T) {
 // with the same log. The members have to notice this, and to agree in the end.
 func TestRare(t *testing.T) {
 	n := number(t, "KEYQUORUM_SEEDS", 2)
-	for _, f := range []sim.Fault{sim.Misread, sim.PutBack, sim.ClocksOff, sim.DiskFill} {
+	for _, f := range []sim.Fault{sim.Misread, sim.PutBack, sim.Comeback, sim.ClocksOff, sim.DiskFill} {
 		for seed := uint64(1); seed <= n; seed++ {
 			t.Run(fmt.Sprintf("%s/%d", f, seed), func(t *testing.T) {
 				t.Parallel()
