@@ -14,7 +14,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/identity"
 )
 
-// BenchmarkOverload measures the capacity of three members over TLS with 512 callers of one Go client. The client then
+// BenchmarkOverload measures the capacity of three members over TLS with 700 callers of one Go client. The client then
 // offers five times as much, with up to 8,000 calls in flight, while it logs users out and verifies a cached token.
 // An iteration is one second of overload: use -benchtime 20x.
 func BenchmarkOverload(b *testing.B) {
@@ -105,7 +105,7 @@ func (f *flood) issue(ctx context.Context) {
 // capacity returns the issues per second of callers that each wait for their response.
 func (f *flood) capacity(ctx context.Context, d time.Duration) float64 {
 	start, before := time.Now(), f.issued.Load()
-	for range 512 {
+	for range 700 {
 		f.calls.Go(func() {
 			for time.Since(start) < d {
 				f.issue(ctx)

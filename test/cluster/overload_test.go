@@ -77,19 +77,6 @@ func (c *overloadedCluster) countRefusals(next http.RoundTripper) http.RoundTrip
 	})
 }
 
-// capacity returns the issues per second of the leader while its queue is never empty.
-func (c *overloadedCluster) capacity(t *testing.T) float64 {
-	t.Helper()
-	const n = 2048
-	leader, start := c.Leader(), time.Now()
-	var calls sync.WaitGroup
-	for i := range n {
-		calls.Go(func() { leader.MustIssue(t, fmt.Sprint("user", i), time.Hour) })
-	}
-	calls.Wait()
-	return n / time.Since(start).Seconds()
-}
-
 // offer starts calls of Issue at a fixed rate, whether or not earlier ones have ended, until stop is called.
 func (c *overloadedCluster) offer(t *testing.T, perSecond float64) (stop func()) {
 	var calls sync.WaitGroup
@@ -115,19 +102,25 @@ func (c *overloadedCluster) offer(t *testing.T, perSecond float64) (stop func())
 func TestAClientThatOffersFiveTimesTheCapacityGetsMostOfIt(t *testing.T) {
 	in(t, func(t *testing.T) {
 		c := newOverloadedCluster(t, 0)
-		capacity := c.capacity(t)
+		// Two entries of 256 commands are in flight, and each is written by the leader and then by a follower.
+		capacity := 2 * 256 / (2 * diskWrite).Seconds()
 		defer c.offer(t, 5*capacity)()
-		time.Sleep(time.Second)
-		start, before := time.Now(), c.issued.Load()
-		for range 4 {
+		logOut := func() {
 			begun := time.Now()
 			_, err := c.app.Revoke(t.Context(), &v1.RevokeRequest{User: "ada"})
 			if took := time.Since(begun); err != nil || took > 8*diskWrite {
 				t.Errorf("a log-out took %s: %v", took, err)
 			}
+			time.Sleep(diskWrite / 2) // issues end in batches: count between two of them
+		}
+		time.Sleep(2 * diskWrite)
+		logOut()
+		start, before := time.Now(), c.issued.Load()
+		for range 4 {
+			logOut()
 		}
 		goodput := float64(c.issued.Load()-before) / time.Since(start).Seconds()
-		t.Logf("%.0f of %.0f issues/s, %d dials, %s a log-out", goodput, capacity, c.dials.Load(), time.Since(start)/4)
+		t.Logf("%.0f of %.0f issues/s, %d dials", goodput, capacity, c.dials.Load())
 		if goodput < .8*capacity {
 			t.Error("less than 80 % of the capacity goes through")
 		}
