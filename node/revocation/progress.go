@@ -65,8 +65,11 @@ type progress struct {
 
 // await waits until the member has confirmed the revocation; it returns false if ctx ends first.
 func (p *progress) await(ctx context.Context, w *wait) bool {
-	for ctx.Err() == nil {
+	for first := true; ctx.Err() == nil; first = false {
 		reached, turn, changed := p.look(w)
+		if first {
+			w.holders = nil // they are from an earlier report, which can be of any age
+		}
 		switch {
 		case reached:
 			return true

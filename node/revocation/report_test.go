@@ -48,3 +48,26 @@ func TestWhichReportsEndAWait(t *testing.T) {
 		})
 	}
 }
+
+func TestASilentNodeIsNamedWhateverItReportedBefore(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		entry := r.revoke()
+		nodes := &stuck{&peerv1.AppliedResponse{
+			ReportedThrough: entry.Position,
+			Pending:         []*peerv1.PendingUser{{User: "ada", Position: 1, Holders: []string{"client shop"}}},
+		}}
+		r.cfg.Nodes = nodes
+		r.restart()
+		if o, err := r.SettleUser(t.Context(), entry, "bob"); err != nil || o.WaitedFor() != "" {
+			t.Fatalf("an unrelated logout: %+v, %v", o, err)
+		}
+		time.Sleep(time.Minute)
+		nodes.res = nil
+		o, err := r.SettleUser(t.Context(), r.revoke(), "ada")
+		if err != nil || len(o.SlowNodes) == 0 || len(o.SlowHolders) > 0 {
+			t.Errorf("a minute later, the logout waited for %q: %v", o.WaitedFor(), err)
+		}
+	})
+}
