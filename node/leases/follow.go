@@ -170,7 +170,7 @@ func (b *Book) grant(id holderID, seen uint64, arrived time.Duration) (*v1.Follo
 		res.Lease, res.NoLeaseBecause = durationpb.New(0), new(becauseProbation)
 		return res, nil
 	}
-	h.leases = append(h.leases, lease{now, now + withDrift(length), res.GetThrough(), res.GetTime().AsTime()})
+	h.leases = append(h.leases, lease{arrived, now + withDrift(length), res.GetThrough(), res.GetTime().AsTime()})
 	// The holder counts from when it sent the request, so add the time held, less a fifth for clock drift.
 	res.Lease = durationpb.New(length + (now-arrived)*4/5)
 	return res, nil

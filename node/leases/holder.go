@@ -58,7 +58,8 @@ type pendingAck struct {
 
 // lease is the node's record of one granted lease.
 type lease struct {
-	granted, until time.Duration
+	// requested is when the request arrived. The holder advances time from when it sent that, which is no later.
+	requested, until time.Duration
 	// through is the log position through which the response named all ended keys, and time its cluster time.
 	through uint64
 	time    time.Time
@@ -79,7 +80,7 @@ func (h *holder) mayHave(id fsm.KeyID) bool { return h.unknownCache || h.cached.
 
 // lagsBehind reports whether the holder may check expiries against a much earlier time than the log's.
 func (h *holder) lagsBehind(log time.Time, now time.Duration) bool {
-	return slices.ContainsFunc(h.leases, func(l lease) bool { return log.Sub(l.time) > (now-l.granted)*9/10+maxSkew })
+	return slices.ContainsFunc(h.leases, func(l lease) bool { return log.Sub(l.time) > (now-l.requested)*9/10+maxSkew })
 }
 
 // safeThrough returns the log position through which the holder accepts no ended key. Without a lease it accepts

@@ -108,3 +108,28 @@ func TestAReportOmitsNoUserHoweverManyArePending(t *testing.T) {
 		}
 	})
 }
+
+// The allowance for clock drift grows with a lease's age. It must not be mistaken for a jump of the log's time.
+func TestALongLeaseDelaysUnrelatedLogoutsOnlyAfterATimeJump(t *testing.T) {
+	on(t, func(t *testing.T, n *node) {
+		settings := fsm.DefaultSettings()
+		settings.MaxStaleness = fsm.MaxStalenessLimit
+		n.fsm = fsm.New(fsm.Config{})
+		n.apply(fsm.Found{ClusterID: "c", Settings: settings, KeyringCheck: []byte("check")})
+		n.cfg.State = n.fsm.State
+		n.start()
+		c := n.caller()
+		c.req.Noted = true
+		asked := time.Now()
+		c.ask() // it renews its lease, and then hangs
+		held := time.Since(asked)
+		time.Sleep(7 * time.Second)
+		for _, n.ahead = range []time.Duration{0, held} {
+			_, revoke := n.session()
+			position := revoke()
+			if waits := n.settled(position, 0) < position; waits != (n.ahead > 0) {
+				t.Errorf("with the log's time ahead by %v, the logout waits: %t", n.ahead, waits)
+			}
+		}
+	})
+}

@@ -34,6 +34,8 @@ type node struct {
 	aged, named func()
 	// forgets is set if the node does not know which keys have ended.
 	forgets bool
+	// ahead is added to the time of log entries.
+	ahead time.Duration
 }
 
 // on runs a test with a node, under virtual time.
@@ -74,7 +76,7 @@ func (n *node) start() { n.Book = leases.New(n.cfg) }
 
 func (n *node) apply(op fsm.Op) fsm.Result {
 	n.t.Helper()
-	entry, err := fsm.EncodeEntry(fsm.Entry{Time: time.Now(), Commands: []fsm.Command{{Op: op}}})
+	entry, err := fsm.EncodeEntry(fsm.Entry{Time: time.Now().Add(n.ahead), Commands: []fsm.Command{{Op: op}}})
 	if err != nil {
 		n.t.Fatal(err)
 	}
