@@ -161,7 +161,9 @@ func auditPaths(given []string) ([]string, error) {
 			return nil, err
 		}
 		if !info.IsDir() {
-			paths = append(paths, path)
+			if info.Name() != auditfile.RetainedFile { // audit/* matches it
+				paths = append(paths, path)
+			}
 			continue
 		}
 		found, err := auditfile.Files(path)

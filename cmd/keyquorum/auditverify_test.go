@@ -166,3 +166,18 @@ func TestAuditVerifyAgainstAHeadThatTheOperatorKept(t *testing.T) {
 		wants(t, alone.must(2, "audit", "verify", files, "--head", bad).errors, "--head: ")
 	}
 }
+
+func TestAuditVerifyTakesAWildcardAfterRetention(t *testing.T) {
+	chain := history(9)
+	dir := filesOf(t, chain[:4])
+	s, err := auditfile.Open(dir, auditfile.Options{MaxSize: 1, Keep: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Append(chain[3].Head(), chain[4:]); err != nil {
+		t.Fatal(err)
+	}
+	files, _ := filepath.Glob(filepath.Join(dir, "[^.]*")) // as a shell expands *
+	sh := at(t, keepers(t, chain)[0].members[0].GetRpcAddress())
+	wants(t, sh.must(0, append([]string{"audit", "verify", "--partial"}, files...)...).out, "good: audit records 5 to 8")
+}

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// retainedFile has the header that follows the last deleted record. Without it, a node would fetch deleted
+	// RetainedFile has the header that follows the last deleted record. Without it, a node would fetch deleted
 	// records again after a restart. Nothing else depends on it, so it is not synced.
-	retainedFile = "retained"
+	RetainedFile = "retained"
 	// filesPerLimit is how many files share a limit on size or age. Only whole files are deleted.
 	filesPerLimit = 8
 )
@@ -36,13 +36,20 @@ func (s *Store) Expire(now time.Time) {
 	if s.o.KeepAge == 0 {
 		return
 	}
-	// Files before an expired one are older, even if they have no time or a wrong one.
-	for i, g := range slices.Backward(s.segments) {
-		if g.time != 0 && now.Sub(time.UnixMilli(g.time)) > s.o.KeepAge {
-			s.deleteOldest(i + 1)
-			return
+	// Wrong clocks can put the times out of order. A file with no time or a future one is deleted with the next expired
+	// file, but a file within the limit never is.
+	expired := 0
+	for i, g := range s.segments {
+		age := now.Sub(time.UnixMilli(g.time))
+		if g.time == 0 || age < 0 {
+			continue
 		}
+		if age <= s.o.KeepAge {
+			break
+		}
+		expired = i + 1
 	}
+	s.deleteOldest(expired)
 }
 
 // prune deletes the oldest files while Options.Keep or Options.KeepSize is exceeded. It keeps the newest file.
@@ -89,14 +96,14 @@ func (s *Store) markDeleted(last audit.Head) {
 	}
 	s.deleted = last
 	text := audit.AppendHeader(nil, audit.Header{First: last.Sequence + 1, Previous: last.Hash})
-	if err := os.WriteFile(filepath.Join(s.dir, retainedFile), text, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(s.dir, RetainedFile), text, 0o600); err != nil {
 		s.o.Logger.Warn("deleted audit records may be fetched again after a restart", "error", err)
 	}
 }
 
-// loadDeleted reads retainedFile. It ignores a file that a crash left incomplete.
+// loadDeleted reads RetainedFile. It ignores a file that a crash left incomplete.
 func (s *Store) loadDeleted() error {
-	text, err := os.ReadFile(filepath.Join(s.dir, retainedFile))
+	text, err := os.ReadFile(filepath.Join(s.dir, RetainedFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -67,3 +67,27 @@ func TestNoRetentionUnlessAsked(t *testing.T) {
 	f.Expire(time.UnixMilli(all[9].Time).AddDate(100, 0, 0))
 	f.wantRead(all)
 }
+
+func TestRetentionByAgeAfterWrongClocks(t *testing.T) {
+	const day = 24 * time.Hour
+	for name, c := range map[string]struct {
+		ages []time.Duration
+		kept int
+	}{
+		"dated back":  {[]time.Duration{40 * day, 2 * day, 400 * day, day}, 3},
+		"dated ahead": {[]time.Duration{-400 * day, 40 * day, day}, 1},
+	} {
+		f, all := newFolder(t, auditfile.Options{KeepAge: 30 * day}), chain(len(c.ages))
+		now := time.UnixMilli(all[0].Time)
+		for i, age := range c.ages {
+			all[i].Time = now.Add(-age).UnixMilli()
+			head, _ := before(all, i).Next(&all[i].Record, nil)
+			all[i].Hash = head.Hash
+		}
+		f.appendEach(all)
+		f.Expire(now)
+		if len(f.files()) != c.kept {
+			t.Errorf("%s: files %v, want %d", name, f.files(), c.kept)
+		}
+	}
+}
