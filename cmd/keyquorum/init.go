@@ -52,8 +52,10 @@ func (c *initCommand) Run(ctx context.Context, s *cli.Session) error {
 	}
 	state, err := first.Status(ctx)
 	if err == nil && !s.JSON {
-		verdict, _ := judge(state, requestStatuses(ctx, &c.Cluster, state))
-		s.Out.Paragraph("%s", verdict)
+		rows := requestStatuses(ctx, &c.Cluster, state)
+		verdict, _ := judge(state, rows)
+		printSummary(s.Out, verdict, warningsOf(rows))
+		printProblems(s.Out, rows)
 	}
 	return err
 }

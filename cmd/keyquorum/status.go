@@ -35,10 +35,7 @@ func (c *statusCommand) Run(ctx context.Context, s *cli.Session) error {
 	verdict, state := judge(res, rows)
 	all := clusterWide(first, rows)
 	err = s.Answer(all, nil, func(out *cli.Printer) {
-		out.Paragraph("%s", verdict)
-		for _, warning := range all.GetWarnings() {
-			out.Paragraph("WARNING: %s", warning)
-		}
+		printSummary(out, verdict, all.GetWarnings())
 		if res != first {
 			out.Paragraph("%s was asked first, and is not ready: %s", first.GetNode().GetName(), first.GetNotReadyBecause())
 		}
@@ -148,15 +145,7 @@ func printMembers(out *cli.Printer, asked *v1.StatusResponse, rows []row) {
 	}
 	out.Printf("\n")
 	out.Table([]string{"NAME", "ROLE", "READY", "LAG", "STALENESS", "CLOCK", "REGION"}, lines)
-	for _, r := range rows {
-		if r.view == nil {
-			out.Paragraph("%s does not answer at %s", r.name(), r.member.GetRpcAddress())
-		} else if because := r.view.GetNotReadyBecause(); because != "" {
-			out.Paragraph("%s is not ready: %s", r.name(), because)
-		} else if because := r.view.GetWritesRefusedBecause(); because != "" {
-			out.Paragraph("%s refuses writes: %s", r.name(), because)
-		}
-	}
+	printProblems(out, rows)
 	var addresses, versions []string
 	for _, r := range rows {
 		addresses = append(addresses, r.name()+" "+r.member.GetRpcAddress())

@@ -53,6 +53,26 @@ func clusterWide(asked *v1.StatusResponse, rows []row) *v1.StatusResponse {
 	return all
 }
 
+func printSummary(out *cli.Printer, verdict string, warnings []string) {
+	out.Paragraph("%s", verdict)
+	for _, warning := range warnings {
+		out.Paragraph("WARNING: %s", warning)
+	}
+}
+
+// printProblems says what is wrong with each member that needs attention.
+func printProblems(out *cli.Printer, rows []row) {
+	for _, r := range rows {
+		if r.view == nil {
+			out.Paragraph("%s does not answer at %s", r.name(), r.member.GetRpcAddress())
+		} else if because := r.view.GetNotReadyBecause(); because != "" {
+			out.Paragraph("%s is not ready: %s", r.name(), because)
+		} else if because := r.view.GetWritesRefusedBecause(); because != "" {
+			out.Paragraph("%s refuses writes: %s", r.name(), because)
+		}
+	}
+}
+
 // maxHoldersShown limits the table's lease holders per member. Members list those with a pending acknowledgement first.
 const maxHoldersShown = 20
 

@@ -47,21 +47,28 @@ func TestStatusShowsWhatMembersReport(t *testing.T) {
 		{1, 1, func(n nodes) { n[0].WantedVoters, n[0].Ready = 1, false }, "n1 needs attention", "wantedVoters"},
 	} {
 		t.Run(c.text, func(t *testing.T) {
-			members, all := make([]*v1.Member, c.voters), make(nodes, c.voters)
-			for i := range members {
-				n, name := &fakeNode{}, fmt.Sprint("n", i+1)
-				address := strings.TrimPrefix(n.serve(t), "http://")
-				members[i] = &v1.Member{NodeId: name, Name: name, Role: v1.Member_VOTER, RpcAddress: address}
-				all[i] = &v1.StatusResponse{
-					ClusterId: "c-1", Node: members[i], Members: members, LeaderId: fmt.Sprint("n", c.voters),
-					Ready: true, Clock: &v1.Clock{Known: true},
-				}
-				n.status = all[i]
-			}
+			all := fakeVoters(t, c.voters)
 			c.change(all)
-			sh := at(t, members[0].GetRpcAddress())
+			sh := at(t, all[0].GetNode().GetRpcAddress())
 			wants(t, strings.Join(strings.Fields(sh.must(c.code, "status").out), " "), c.text)
 			wants(t, sh.must(c.code, "status", "--json").out, c.json)
 		})
 	}
+}
+
+// fakeVoters serves a healthy cluster whose last voter leads, and returns the status of each voter.
+func fakeVoters(t *testing.T, voters int) []*v1.StatusResponse {
+	t.Helper()
+	members, all := make([]*v1.Member, voters), make([]*v1.StatusResponse, voters)
+	for i := range members {
+		n, name := &fakeNode{}, fmt.Sprint("n", i+1)
+		address := strings.TrimPrefix(n.serve(t), "http://")
+		members[i] = &v1.Member{NodeId: name, Name: name, Role: v1.Member_VOTER, RpcAddress: address}
+		all[i] = &v1.StatusResponse{
+			ClusterId: "c-1", Node: members[i], Members: members, LeaderId: fmt.Sprint("n", voters),
+			Ready: true, Clock: &v1.Clock{Known: true},
+		}
+		n.status = all[i]
+	}
+	return all
 }
