@@ -57,33 +57,42 @@ func (c *recordsCommand) Check() (faults []string) {
 	return faults
 }
 
-// first returns the number of the first record to read.
-func (c *recordsCommand) first(ctx context.Context, s *cli.Session) (uint64, error) {
-	if c.From != 0 {
-		return c.From, nil
+// bounds returns the first record to read and, with a filter, the last one that a complete result must cover.
+func (c *recordsCommand) bounds(ctx context.Context, s *cli.Session) (first, last uint64, err error) {
+	if c.From == 0 {
+		s.Ignored("with 0: the first record is 1", "from")
+	} else if c.filter.empty() {
+		return c.From, 0, nil
 	}
-	s.Ignored("with 0: the first record is 1", "from")
 	head, err := c.Client.AuditHead(ctx)
-	if err != nil {
-		return 0, err
+	switch {
+	case err != nil:
+		return 0, 0, err
+	case c.filter.empty():
+		return max(10, head.GetStoredSequence()) - 9, 0, nil
+	case c.From != 0:
+		return c.From, head.GetSequence(), nil
 	}
-	if c.filter.empty() {
-		return max(10, head.GetStoredSequence()) - 9, nil
+	first, err = c.filter.first(ctx, c.Client, head.GetSequence())
+	return first, head.GetSequence(), err
+}
+
+// warnOfGap warns that a range of records is missing, unless the range is empty.
+func warnOfGap(s *cli.Session, first, last uint64) {
+	if first <= last {
+		s.Warnf("records %d to %d are not on this node: deleted, or not stored yet", first, last)
 	}
-	return c.filter.first(ctx, c.Client, head.GetSequence())
 }
 
 func (c *recordsCommand) Run(ctx context.Context, s *cli.Session) error {
-	first, err := c.first(ctx, s)
+	first, last, err := c.bounds(ctx, s)
 	if err != nil {
 		return err
 	}
 	for req := (&v1.AuditServiceListRequest{From: first}); ; {
 		page, err := c.Client.AuditList(ctx, req)
 		for _, r := range page.GetRecords() {
-			if r.GetSequence() > req.GetFrom() {
-				s.Warnf("records %d to %d are not on this node: deleted, or not fetched yet", req.GetFrom(), r.GetSequence()-1)
-			}
+			warnOfGap(s, req.GetFrom(), r.GetSequence()-1)
 			req.From = r.GetSequence() + 1
 			if !c.filter.matches(r) {
 				continue
@@ -92,8 +101,12 @@ func (c *recordsCommand) Run(ctx context.Context, s *cli.Session) error {
 				return err
 			}
 		}
-		if err != nil || s.Out.Err() != nil || len(page.GetRecords()) == 0 && !c.Follow {
+		if err != nil || s.Out.Err() != nil {
 			return err
+		}
+		if len(page.GetRecords()) == 0 && !c.Follow {
+			warnOfGap(s, req.GetFrom(), last)
+			return nil
 		}
 		if len(page.GetRecords()) == 0 && sleep(ctx, time.Second) != nil {
 			return nil // the user has ended it

@@ -47,3 +47,16 @@ func TestAuditFilters(t *testing.T) {
 		wants(t, sh.must(2, strings.Fields("audit "+flags)...).errors, want)
 	}
 }
+
+func TestAuditFiltersWarnIfTheNewestRecordsAreMissing(t *testing.T) {
+	for unstored, want := range map[int]string{0: "", 2: "records 7 to 8 are not", 8: "records 1 to 8 are not"} {
+		k := &keeper{chain: history(9), unstored: unstored}
+		sh := at(t, k.serve(t))
+		for _, command := range []string{"audit --user bob", "audit --user bob --from 1"} {
+			got := sh.must(0, strings.Fields(command)...).errors
+			if !strings.Contains(got, want) || want == "" && got != "" {
+				t.Errorf("%s: warning %q, want %q", command, got, want)
+			}
+		}
+	}
+}

@@ -29,6 +29,8 @@ type keeper struct {
 	chain   []audit.Entry
 	// next, if set, replaces the chain after a request for a record that the chain does not have.
 	next []audit.Entry
+	// unstored is how many records at the end of the chain are not in the node's files.
+	unstored int
 }
 
 func (k *keeper) handler() http.Handler {
@@ -60,8 +62,8 @@ func (k *keeper) Head(context.Context, *v1.AuditServiceHeadRequest) (*v1.AuditSe
 func (k *keeper) List(_ context.Context, r *v1.AuditServiceListRequest) (*v1.AuditServiceListResponse, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	from := min(int(r.GetFrom())-1, len(k.chain))
-	upTo := min(from+cmp.Or(int(r.GetPageSize()), 3), len(k.chain))
+	from := min(int(r.GetFrom())-1, len(k.chain)-k.unstored)
+	upTo := min(from+cmp.Or(int(r.GetPageSize()), 3), len(k.chain)-k.unstored)
 	found := k.chain[from:upTo]
 	if len(found) == 0 && k.next != nil {
 		k.chain = k.next
