@@ -34,7 +34,7 @@ type edge struct {
 	access  access
 	callers callers
 	routes  map[string]route
-	// forwarded is has the routes of writes that other nodes forward.
+	// forwarded has the routes of writes that other nodes forward.
 	forwarded map[class]route
 	// unknown is for requests of no procedure, whoever sends them.
 	unknown  *limit
@@ -85,19 +85,10 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{id: requestID(r.Header), who: anonymous, header: w.Header()}
 	w.Header()[RequestIDHeader] = []string{c.id}
 	r = r.WithContext(context.WithValue(r.Context(), callKey{}, c))
-	to, known := e.routes[r.URL.Path]
+	to, known := e.classify(r, c)
 	if !known {
-		to.limit = e.unknown
 		setRefusalTimeout(w)
 	}
-	if r.URL.Path == keyquorumv1connect.TokenServiceVerifyBatchProcedure && 0 <= r.ContentLength && r.ContentLength <= maxBody {
-		to = e.routes[keyquorumv1connect.TokenServiceVerifyProcedure] // it takes little more than that
-	}
-	if c.forwarded = isForwarded(r); c.forwarded {
-		to = e.forwarded[to.limit.class]
-	}
-	c.kind = to.limit.name
-	c.writes = c.forwarded || to.limit.class == writes || to.limit.class == revocations
 	if known {
 		if err := e.authorize(w, r, c, to); err != nil {
 			e.refuseUnread(w, r, c, err)
@@ -134,6 +125,23 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		e.reportRefusal(r, c, known, "undecoded")
 	}
 	flush(w, r)
+}
+
+// classify returns the route of a request, and notes its kind in c.
+func (e *edge) classify(r *http.Request, c *call) (route, bool) {
+	to, known := e.routes[r.URL.Path]
+	if !known {
+		to.limit = e.unknown
+	}
+	if r.URL.Path == keyquorumv1connect.TokenServiceVerifyBatchProcedure && 0 <= r.ContentLength && r.ContentLength <= maxBody {
+		to = e.routes[keyquorumv1connect.TokenServiceVerifyProcedure] // it takes little more than that
+	}
+	if c.forwarded = isForwarded(r); c.forwarded {
+		to = e.forwarded[to.limit.class]
+	}
+	c.kind = to.limit.name
+	c.writes = c.forwarded || to.limit.class == writes || to.limit.class == revocations
+	return to, known
 }
 
 func (e *edge) answer(w http.ResponseWriter, r *http.Request, known bool) {

@@ -3,14 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
-"net"
+	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
 	"os"
 	"os/exec"
 	"strings"
-"time"
+	"time"
 
 	"github.com/keyquorum/keyquorum/client"
 )

@@ -148,6 +148,12 @@ func silences() Bounds {
 	return x
 }
 
+func futureRestored() Bounds {
+	x := futureAlone()
+	x.Restores = 1
+	return x
+}
+
 // BoundsOf returns the bounds in which a promise is broken if the rule is off.
 func BoundsOf(r Rule) Bounds {
 	switch r {
@@ -174,9 +180,7 @@ func BoundsOf(r Rule) Bounds {
 	case LinearizableTakesOne:
 		return linearizable()
 	case OldSnapshotsRefused:
-		x := futureAlone()
-		x.Restores = 1
-		return x
+		return futureRestored()
 	case RestartDropsFreshness:
 		return restarted()
 	case FreshnessOfObject, RestoreDropsFreshness, RestoreDropsRounds:
