@@ -192,7 +192,7 @@ func TestJSONOutputIsTheNodesAnswer(t *testing.T) {
 	wants(t, sh.must(0, "issue", "alice", "--json").out, `"token":"token-1.of.alice"`, `"expiresAt":"2026-11-01T12:15:00Z"`)
 	wants(t, sh.must(0, "rotate", "alice", "--json").out, `{"keyId":"2-k","revision":"2"}`)
 	wants(t, sh.must(0, "revoke", "alice", "--json").out, `{"sessions":1,"revision":"3","finality":{"appliedNodes":3,"expiredNodes":2,"took":"6.250400s"}}`)
-	wants(t, sh.must(0, "revoke", "--everybody", "--json").out, `{"sessions":"0","revision":"4","finality":{"appliedNodes":3,"expiredNodes":0,"took":"0.004s"}}`)
+	wants(t, sh.must(0, "revoke", "--everybody", "--json").out, `{"sessions":"0","revision":"4","finality":{"appliedNodes":3,"expiredNodes":0,"took":"0.004s","waitedFor":"node n2"}}`)
 }
 
 func post(t *testing.T, address, path, body string) string {
