@@ -42,11 +42,11 @@ const (
 	NotedBeforeLook
 	UnknownIsAny
 	LostIsNew
-	UnknownKeyIsAnyUser
 
 	LeaderToo
 	EarlierEntriesCount
 	ReportCoversEntry
+	UnknownKeyIsAnyUser
 	allRules = iota
 )
 
@@ -56,8 +56,8 @@ var names = [allRules]string{
 	"new-cluster-begins-anew", "verdicts-of-one-cluster", "verdicts-of-this-id", "others-dropped",
 	"lease-within-age", "age-before-state", "state-before-names", "everything-if-unknown", "noted-with-state", "callers-hold",
 	"oldest-lease-holds", "lease-and-quarter", "held-less-a-fifth", "done-not-applied", "earlier-run-holds", "marked-while-lent", "goodbye-after-leases",
-	"noted-before-look", "unknown-is-any", "lost-is-new", "unknown-key-is-any-user",
-	"leader-too", "earlier-entries-count", "report-covers-entry",
+	"noted-before-look", "unknown-is-any", "lost-is-new",
+	"leader-too", "earlier-entries-count", "report-covers-entry", "unknown-key-is-any-user",
 }
 
 // Rules returns every rule.
