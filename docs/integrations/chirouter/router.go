@@ -44,5 +44,6 @@ func home(w http.ResponseWriter, r *http.Request) {
 
 func order(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	//nolint:gosec // G705: the response is plain text
 	fmt.Fprintf(w, "order %s of %s", chi.URLParam(r, "id"), client.FromContext(r.Context()).User)
 }
