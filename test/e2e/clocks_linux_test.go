@@ -55,6 +55,10 @@ func TestClocksOfAllNodesThatWereAhead(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Nodes go back to the time that their clocks showed for most of their life.
+	e2e.Await(t, "the clocks to have been right for longer than they will be wrong", func() bool {
+		return time.Since(before.GetIssuedAt().AsTime()) > 15*time.Second
+	})
 	right := ahead(t, c, 23*time.Hour)
 	var meanwhile *v1.IssueResponse
 	e2e.Await(t, "a token that is dated ahead", func() bool {
