@@ -26,7 +26,8 @@ WASI_PKGS := ./fsm/... ./node/... ./rpc/... ./client/...
 GENERATED := rpc/gen fsm/testdata/log.binpb
 # The released commit that `make compat` compares with, and where it is checked out.
 RELEASED  ?= 69070c3
-OLD       := $(CURDIR)/bin/_released/$(RELEASED)
+RELEASES  := $(CURDIR)/bin/_released
+OLD       := $(RELEASES)/$(RELEASED)
 MODULE    := github.com/keyquorum/keyquorum
 
 # One folder of tools for each set of pins and each version of Go: changing either builds them anew, switching back
@@ -210,7 +211,7 @@ fmt-check: $(GOLANGCI) $(BUF) ## Fail if something is not formatted
 .PHONY: vet
 vet: ## Compile all packages, and run go vet on them and their tests
 	$(GO) build ./...
-	$(GO) vet -tags compat,compose ./...
+	$(GO) vet -tags compat,compose,lifecycle ./...
 
 .PHONY: lint
 lint: $(GOLANGCI) ## Run the linters of .golangci.yml
@@ -264,10 +265,17 @@ proto-lint: $(BUF) ## Lint the protos
 
 ##@ Compatibility with RELEASED; needs the git history
 
-$(OLD)/bin/keyquorum:
-	mkdir -p $(OLD)
-	git archive $(RELEASED) | tar -x -C $(OLD)
-	$(MAKE) --no-print-directory -C $(OLD) build VERSION=$(RELEASED)
+$(RELEASES)/%/bin/keyquorum:
+	mkdir -p $(RELEASES)/$*
+	git archive $* | tar -x -C $(RELEASES)/$*
+	$(MAKE) --no-print-directory -C $(RELEASES)/$* build VERSION=$* PLANTED=
+
+.PHONY: releases
+releases: $(RELEASES)/69070c3/bin/keyquorum $(RELEASES)/1cfdf08/bin/keyquorum ## Build the commit of each earlier format
+
+.PHONY: lifecycle
+lifecycle: releases ## Start, upgrade, migrate and recover clusters of real processes, with released builds
+	KEYQUORUM_RELEASES=$(RELEASES) $(GO) test -tags lifecycle -count 1 -v -timeout 15m ./test/lifecycle
 
 .PHONY: compat
 compat: api-breaking proto-breaking build ## Fail if a released Go name, proto field, flag, variable or metric is gone
