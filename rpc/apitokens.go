@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -13,7 +12,6 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	"github.com/keyquorum/keyquorum/internal/token"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -52,51 +50,6 @@ func limitsMessage(l fsm.Limits) *v1.APIToken_Limits {
 		m.MaxTtl = durationpb.New(l.MaxTTL)
 	}
 	return m
-}
-
-// checkLimits returns an error if a request is beyond the limits of the caller's API token. This is the only place that enforces them:
-// the node that a caller asks knows its API token, and the token's limits never change. What a node forwards was checked there.
-func checkLimits(l *fsm.Limits, msg any) error {
-	if user := userOf(msg); user != "" && !allowsUser(l, user) {
-		return beyond("user", "the API token is limited to other users")
-	}
-	req, ok := msg.(*v1.IssueRequest)
-	if !ok {
-		return nil
-	}
-	if len(l.Audiences) > 0 && len(req.GetAudience()) == 0 {
-		return beyond("audience", fmt.Sprintf("must be set, because the API token is limited to %q", l.Audiences))
-	}
-	for i, audience := range req.GetAudience() {
-		if len(l.Audiences) > 0 && !slices.Contains(l.Audiences, audience) {
-			return beyond(fmt.Sprintf("audience[%d]", i), fmt.Sprintf("the API token is limited to %q", l.Audiences))
-		}
-	}
-	if l.MaxTTL != 0 && req.GetTtl().AsDuration() > l.MaxTTL {
-		return beyond("ttl", fmt.Sprintf("must not be longer than %v, the max-ttl of the API token", l.MaxTTL))
-	}
-	return nil
-}
-
-// userOf returns the user whom a request is about; empty if it is about none. A log-out names the user in the token, which was not verified
-// yet: if the token is forged, no session ends.
-func userOf(msg any) string {
-	if req, ok := msg.(*v1.RevokeRequest); ok && req.Token != nil {
-		return token.ClaimedSubject(req.GetToken())
-	}
-	if req, ok := msg.(interface{ GetUser() string }); ok {
-		return req.GetUser()
-	}
-	return ""
-}
-
-func allowsUser(l *fsm.Limits, user string) bool {
-	return len(l.Users)+len(l.UserPrefixes) == 0 || slices.Contains(l.Users, user) ||
-		slices.ContainsFunc(l.UserPrefixes, func(prefix string) bool { return strings.HasPrefix(user, prefix) })
-}
-
-func beyond(field, reason string) error {
-	return fmt.Errorf("%w: %s: %s; ask an operator for one with other limits", fault.ErrPermissionDenied, field, reason)
 }
 
 // APITokenMessage returns the message for an API token. It has no secret.

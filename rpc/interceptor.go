@@ -114,7 +114,7 @@ func (g *guard) prepare(ctx context.Context, req connect.AnyRequest) (err error)
 	if err := g.check(ctx, req.Spec().Procedure, req.Any()); err != nil {
 		return err
 	}
-	if err := checkLimits(&c.who.limits, req.Any()); err != nil {
+	if err := procedures[req.Spec().Procedure].scope(&c.who.limits, req.Any()); err != nil {
 		return err
 	}
 	if c.forwarded {

@@ -17,6 +17,8 @@ type procedure struct {
 	class class
 	// roles may call it: a caller needs one of them.
 	roles []identity.Role
+	// scope enforces the limits of the caller's API token. It must not be nil.
+	scope scope
 	// check returns an error if a request is not valid; nil if all are.
 	check func(msg any) error
 }
@@ -34,51 +36,52 @@ var (
 	operator  = []identity.Role{identity.Operator}
 	auditor   = []identity.Role{identity.Auditor}
 	nodesOnly = []identity.Role{identity.Node}
+	// Whoever has a node's certificate can found a cluster anyway.
+	founder = []identity.Role{identity.Operator, identity.Node}
 )
 
 // procedures has a row for each RPC. Nobody may call what has none.
 var procedures = map[string]procedure{
-	keyquorumv1connect.TokenServiceIssueProcedure:       {writes, issuer, checked(checkIssue)},
-	keyquorumv1connect.TokenServiceVerifyProcedure:      {reads, verifier, checked(checkVerify)},
-	keyquorumv1connect.TokenServiceVerifyBatchProcedure: {bulk, verifier, checked(checkVerify)},
-	keyquorumv1connect.TokenServiceRevokeProcedure:      {revocations, revoker, checked(checkRevoke)},
-	keyquorumv1connect.TokenServiceSessionsProcedure:    {sessions, viewer, checked(checkUser)},
+	keyquorumv1connect.TokenServiceIssueProcedure:       {writes, issuer, scoped(limitIssue), checked(checkIssue)},
+	keyquorumv1connect.TokenServiceVerifyProcedure:      {reads, verifier, anyLimits, checked(checkVerify)},
+	keyquorumv1connect.TokenServiceVerifyBatchProcedure: {bulk, verifier, anyLimits, checked(checkVerify)},
+	keyquorumv1connect.TokenServiceRevokeProcedure:      {revocations, revoker, scoped(limitRevoke), checked(checkRevoke)},
+	keyquorumv1connect.TokenServiceSessionsProcedure:    {sessions, viewer, scoped(limitUser), checked(checkUser)},
 
-	keyquorumv1connect.LeaseServiceFollowProcedure: {follows, verifier, checked(checkFollow)},
+	keyquorumv1connect.LeaseServiceFollowProcedure: {follows, verifier, anyLimits, checked(checkFollow)},
 
-	keyquorumv1connect.SessionServiceListProcedure:            {bulk, operator, checked(checkListSessions)},
-	keyquorumv1connect.SessionServiceRotateProcedure:          {writes, revoker, checked(checkRotate)},
-	keyquorumv1connect.SessionServiceRevokeEverybodyProcedure: {revocations, operator, nil},
+	keyquorumv1connect.SessionServiceListProcedure:            {bulk, operator, noLimits, checked(checkListSessions)},
+	keyquorumv1connect.SessionServiceRotateProcedure:          {writes, revoker, scoped(limitUser), checked(checkRotate)},
+	keyquorumv1connect.SessionServiceRevokeEverybodyProcedure: {revocations, operator, noLimits, nil},
 
-	// Nodes may call it as well: whoever has a node's certificate can found a cluster anyway.
-	keyquorumv1connect.ClusterServiceInitProcedure:               {writes, []identity.Role{identity.Operator, identity.Node}, checked(checkInit)},
-	keyquorumv1connect.ClusterServiceStatusProcedure:             {reads, operator, nil},
-	keyquorumv1connect.ClusterServiceMembersProcedure:            {reads, anyRole, nil},
-	keyquorumv1connect.ClusterServiceRemoveProcedure:             {writes, operator, checked(checkRemove)},
-	keyquorumv1connect.ClusterServiceTransferLeadershipProcedure: {writes, operator, checked(checkTransfer)},
-	keyquorumv1connect.ClusterServiceSetTimeProcedure:            {writes, operator, nil},
+	keyquorumv1connect.ClusterServiceInitProcedure:               {writes, founder, noLimits, checked(checkInit)},
+	keyquorumv1connect.ClusterServiceStatusProcedure:             {reads, operator, noLimits, nil},
+	keyquorumv1connect.ClusterServiceMembersProcedure:            {reads, anyRole, anyLimits, nil},
+	keyquorumv1connect.ClusterServiceRemoveProcedure:             {writes, operator, noLimits, checked(checkRemove)},
+	keyquorumv1connect.ClusterServiceTransferLeadershipProcedure: {writes, operator, noLimits, checked(checkTransfer)},
+	keyquorumv1connect.ClusterServiceSetTimeProcedure:            {writes, operator, noLimits, nil},
 
-	keyquorumv1connect.SettingsServiceGetSettingsProcedure:    {reads, operator, nil},
-	keyquorumv1connect.SettingsServiceUpdateSettingsProcedure: {writes, operator, checked(checkUpdateSettings)},
+	keyquorumv1connect.SettingsServiceGetSettingsProcedure:    {reads, operator, noLimits, nil},
+	keyquorumv1connect.SettingsServiceUpdateSettingsProcedure: {writes, operator, noLimits, checked(checkUpdateSettings)},
 
-	keyquorumv1connect.KeyringServiceKeyringStatusProcedure:   {bulk, operator, nil}, // it asks all members
-	keyquorumv1connect.KeyringServiceRetireMasterKeyProcedure: {writes, operator, checked(checkRetireMasterKey)},
+	keyquorumv1connect.KeyringServiceKeyringStatusProcedure:   {bulk, operator, noLimits, nil}, // it asks all members
+	keyquorumv1connect.KeyringServiceRetireMasterKeyProcedure: {writes, operator, noLimits, checked(checkRetireMasterKey)},
 
-	keyquorumv1connect.AuditServiceListProcedure: {bulk, auditor, checked(checkPage)},
+	keyquorumv1connect.AuditServiceListProcedure: {bulk, auditor, noLimits, checked(checkPage)},
 
-	keyquorumv1connect.AuditServiceHeadProcedure: {reads, auditor, nil},
+	keyquorumv1connect.AuditServiceHeadProcedure: {reads, auditor, noLimits, nil},
 
-	keyquorumv1connect.AccessServiceCreateAPITokenProcedure: {revocations, operator, checked(checkCreateAPIToken)},
-	keyquorumv1connect.AccessServiceListAPITokensProcedure:  {bulk, operator, nil},
-	keyquorumv1connect.AccessServiceRevokeAPITokenProcedure: {revocations, operator, checked(checkRevokeAPIToken)},
+	keyquorumv1connect.AccessServiceCreateAPITokenProcedure: {revocations, operator, noLimits, checked(checkCreateAPIToken)},
+	keyquorumv1connect.AccessServiceListAPITokensProcedure:  {bulk, operator, noLimits, nil},
+	keyquorumv1connect.AccessServiceRevokeAPITokenProcedure: {revocations, operator, noLimits, checked(checkRevokeAPIToken)},
 
-	peerv1connect.ClockServiceClockProcedure:           {peers, nodesOnly, nil},
-	peerv1connect.FreshnessServiceTickProcedure:        {ticks, nodesOnly, checked(checkNodeID)},
-	peerv1connect.FreshnessServiceAppliedProcedure:     {applied, nodesOnly, nil},
-	peerv1connect.MembershipServiceNodeStatusProcedure: {peers, nodesOnly, nil},
-	peerv1connect.MembershipServiceChallengeProcedure:  {peers, nodesOnly, nil},
-	peerv1connect.MembershipServiceJoinProcedure:       {peers, nodesOnly, checked(checkJoin)},
-	peerv1connect.AuditServiceAuditRecordsProcedure:    {peers, nodesOnly, checked(checkNodeID)},
+	peerv1connect.ClockServiceClockProcedure:           {peers, nodesOnly, noLimits, nil},
+	peerv1connect.FreshnessServiceTickProcedure:        {ticks, nodesOnly, noLimits, checked(checkNodeID)},
+	peerv1connect.FreshnessServiceAppliedProcedure:     {applied, nodesOnly, noLimits, nil},
+	peerv1connect.MembershipServiceNodeStatusProcedure: {peers, nodesOnly, noLimits, nil},
+	peerv1connect.MembershipServiceChallengeProcedure:  {peers, nodesOnly, noLimits, nil},
+	peerv1connect.MembershipServiceJoinProcedure:       {peers, nodesOnly, noLimits, checked(checkJoin)},
+	peerv1connect.AuditServiceAuditRecordsProcedure:    {peers, nodesOnly, noLimits, checked(checkNodeID)},
 }
 
 // checked adapts the check of one kind of request, or of all that have the methods of Req.

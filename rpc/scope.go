@@ -1,0 +1,77 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/token"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// scope returns an error if a valid request exceeds the limits of the caller's API token. Only the node that the caller
+// asks enforces them: it knows the API token, whose limits never change.
+type scope func(l *fsm.Limits, msg any) error
+
+// scoped adapts the scope of one kind of request, or of all that have the methods of Req.
+func scoped[Req any](check func(*fsm.Limits, Req) error) scope {
+	return func(l *fsm.Limits, msg any) error { return check(l, msg.(Req)) } //nolint:forcetypeassert // see checked
+}
+
+// anyLimits is the scope of procedures that limits do not restrict.
+func anyLimits(*fsm.Limits, any) error { return nil }
+
+// noLimits is the scope of procedures that concern the whole cluster: it refuses an API token that has limits.
+func noLimits(l *fsm.Limits, _ any) error {
+	if l.IsZero() {
+		return nil
+	}
+	return fmt.Errorf("%w: this needs a certificate, or an API token without limits", fault.ErrPermissionDenied)
+}
+
+func limitUser(l *fsm.Limits, req interface{ GetUser() string }) error {
+	return allowUser(l, req.GetUser())
+}
+
+// limitRevoke trusts the user in a token that has not been verified yet: a forged or malformed token ends no session.
+func limitRevoke(l *fsm.Limits, req *v1.RevokeRequest) error {
+	if req.Token == nil {
+		return limitUser(l, req)
+	}
+	if user := token.ClaimedSubject(req.GetToken()); user != "" {
+		return allowUser(l, user)
+	}
+	return nil
+}
+
+func limitIssue(l *fsm.Limits, req *v1.IssueRequest) error {
+	if err := limitUser(l, req); err != nil {
+		return err
+	}
+	if len(l.Audiences) > 0 && len(req.GetAudience()) == 0 {
+		return beyond("audience", fmt.Sprintf("must be set, because the API token is limited to %q", l.Audiences))
+	}
+	for i, audience := range req.GetAudience() {
+		if len(l.Audiences) > 0 && !slices.Contains(l.Audiences, audience) {
+			return beyond(fmt.Sprintf("audience[%d]", i), fmt.Sprintf("the API token is limited to %q", l.Audiences))
+		}
+	}
+	if l.MaxTTL != 0 && req.GetTtl().AsDuration() > l.MaxTTL {
+		return beyond("ttl", fmt.Sprintf("must not be longer than %v, the max-ttl of the API token", l.MaxTTL))
+	}
+	return nil
+}
+
+func allowUser(l *fsm.Limits, user string) error {
+	if len(l.Users)+len(l.UserPrefixes) == 0 || slices.Contains(l.Users, user) ||
+		slices.ContainsFunc(l.UserPrefixes, func(prefix string) bool { return strings.HasPrefix(user, prefix) }) {
+		return nil
+	}
+	return beyond("user", "the API token is limited to other users")
+}
+
+func beyond(field, reason string) error {
+	return fmt.Errorf("%w: %s: %s; ask an operator for one with other limits", fault.ErrPermissionDenied, field, reason)
+}

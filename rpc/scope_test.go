@@ -1,0 +1,36 @@
+package rpc
+
+import (
+	"errors"
+	"path"
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/fault"
+)
+
+func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
+	unrestricted := []string{"Verify", "VerifyBatch", "Follow", "Members"}
+	for name, method := range methods {
+		scope := procedures[name].scope
+		if scope == nil {
+			t.Errorf("%s has no scope in procedures", name)
+			continue
+		}
+		kind, err := protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())
+		if err != nil {
+			t.Fatal(err)
+		}
+		req := kind.New().Interface()
+		if err := scope(&fsm.Limits{}, req); err != nil {
+			t.Errorf("%s without limits: %v", name, err)
+		}
+		err = scope(&fsm.Limits{Users: []string{"ada"}}, req)
+		if errors.Is(err, fault.ErrPermissionDenied) == slices.Contains(unrestricted, path.Base(name)) {
+			t.Errorf("%s with limits: %v", name, err)
+		}
+	}
+}
