@@ -33,6 +33,8 @@ type checked struct {
 	alarm func(error)
 	took  *prometheus.HistogramVec
 
+	readOnly bool
+
 	log    atomic.Pointer[spans]
 	stable atomic.Pointer[stable]
 	closed atomic.Bool
@@ -211,6 +213,9 @@ func (c *checked) GetUint64(key []byte) (uint64, error) {
 
 // write runs one write. After the first one that fails, all others fail too; see Store. c.writing must be held.
 func (c *checked) write(op operation, f func() error) error {
+	if c.readOnly {
+		return errReadOnly
+	}
 	if c.failed != nil || c.closed.Load() {
 		return errors.Join(c.failed, c.alive())
 	}

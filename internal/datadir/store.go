@@ -131,7 +131,7 @@ func (c *checked) load() error {
 	}
 	c.log.Store(&log)
 	c.stable.Store(&found.stable)
-	if err := c.connect(); err != nil || behind == 0 {
+	if err := c.connect(); err != nil || behind == 0 || c.readOnly {
 		return err
 	}
 	return c.drop(log.last()+1, behind)
@@ -149,6 +149,7 @@ func (c *checked) survey() (found survey, err error) {
 // connect opens the file, which is already open and locked, with bbolt.
 func (c *checked) connect() error {
 	bo := boltOptions()
+	bo.ReadOnly = c.readOnly
 	bo.OpenFile = func(string, int, fs.FileMode) (*os.File, error) { return c.file, nil }
 	err := c.bolt(func() (err error) {
 		c.conn, err = raftboltdb.New(raftboltdb.Options{Path: c.path, BoltOptions: bo})

@@ -55,12 +55,24 @@ var layers = []layer{
 		"the wire surface knows a node by the interfaces that it declares itself",
 	},
 	{
-		"node/", append([]string{"node/", "rpc", "fsm", "internal/certs", "internal/seal", "internal/token"}, leaves...),
+		"node/",
+		append([]string{"node/", "rpc", "fsm", "internal/backup", "internal/certs", "internal/seal", "internal/token"}, leaves...),
 		"node puts the packages beneath it together, so that each can be tested alone: none may know node",
 	},
 	{
-		"node", append([]string{"node", "rpc", "fsm", "internal/certs", "internal/seal", "internal/token"}, leaves...),
+		"node",
+		append([]string{"node", "rpc", "fsm", "internal/backup", "internal/certs", "internal/seal", "internal/token"}, leaves...),
 		"stores, gossip and data directories are adapters: internal/server hands them in through node's config",
+	},
+	{
+		"internal/backup/stopped",
+		[]string{"internal", "fsm", "node/consensus/raftstore"},
+		"it reads a data directory as a node would, without running one",
+	},
+	{
+		"internal/backup",
+		[]string{"fsm", "internal/fault", "internal/seal"},
+		"nodes read and write backups, so the format must not depend on an adapter",
 	},
 	{
 		"internal/server",
@@ -110,7 +122,7 @@ var vendors = []vendor{
 	},
 	{
 		"github.com/hashicorp/raft",
-		[]string{"fsm", "node", "internal/datadir", "cmd", "client/clienttest", "test"},
+		[]string{"fsm", "node", "internal/datadir", "internal/backup/stopped", "cmd", "client/clienttest", "test"},
 		"raft sits behind the node; fsm and the stores implement its interfaces",
 	},
 	{"go.etcd.io/bbolt", []string{"internal/datadir", "test"}, "the log's store is an adapter"},
