@@ -33,24 +33,15 @@ func (d *draft) command(c *Command) Result {
 		r = Result{Err: refusal}
 	}
 	r.Position, r.Revision = d.position, d.revision
-	if binds(c.Op) {
+	if Binds(c.Op) {
 		r.Verifiers = d.Verifiers()
 	}
 	return r
 }
 
-// binds reports whether the caller of op waits until all nodes have applied it.
-func binds(op Op) bool {
-	switch op.(type) {
-	case Tick, Revoke, RevokeEverybody, RevokeAPIToken:
-		return true
-	}
-	return false
-}
-
 // check returns a refusal that does not depend on a session, or nil.
 func (d *draft) check(c *Command) *Refusal {
-	_, founding := c.Op.(Found)
+	founding := hasTrait(c.Op, founds)
 	switch {
 	case founding && d.Founded():
 		return &Refusal{Code: CodeFounded, Message: "the cluster has been founded already"}

@@ -41,15 +41,6 @@ func (d *draft) audit(r audit.Record) {
 	}
 }
 
-// Audited reports whether op makes an audit record if it is not refused.
-func Audited(op Op) bool {
-	switch op.(type) {
-	case Tick, ForgetMembers:
-		return false
-	}
-	return true
-}
-
 // about returns a record about a key of a session, without a kind.
 func about(s *Session, k *Key, why audit.Reason) audit.Record {
 	return audit.Record{Subject: s.User(), Session: s.ID(), KeyID: k.ID.String(), Reason: why}

@@ -255,6 +255,7 @@ func TestEachChangeHasAnAuditRecord(t *testing.T) {
 			r.ok(at(160), Rewrap{Items: []RewrapItem{{User: "eve", Key: eve, Sealed: sealedUnder(7, eve.Random)}}})
 		}, []string{"KEY_MADE eve  16", "KEY_REWRAPPED eve  16"}},
 		{"the retirement of a master key", func() { r.ok(at(160), RetireMasterKey{ID: 6}) }, []string{"MASTER_KEY_RETIRED 6 "}},
+		{"an upgrade", func() { r.ok(at(160), Upgrade{Format: 2}) }, []string{"CLUSTER_UPGRADED c1  format:1>2"}},
 		{"the time", func() { r.ok(at(160), SetTime{From: at(160), To: at(150)}) }, []string{"TIME_SET   time:2027-01-15T08:02:40Z>2027-01-15T08:02:30Z"}},
 		{"a refusal", func() { r.refused(at(160), Rotate{User: "nobody", Candidate: *r.cand()}, CodeUnknownSession) }, nil},
 		{"a tick", func() { r.ok(at(161), Tick{}) }, nil},

@@ -337,8 +337,9 @@ func checkFormat(format uint32) error {
 	switch {
 	case format == 0:
 		return errors.New("it names no format")
-	case format > Format:
-		return fmt.Errorf("%w (it has format %d, and this build reads formats up to %d)", ErrNewerFormat, format, Format)
+	case format > NewestFormat:
+		return fmt.Errorf("%w (it has format %d, and this build reads formats up to %d)",
+			ErrNewerFormat, format, NewestFormat)
 	}
 	return nil
 }

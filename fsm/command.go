@@ -3,12 +3,7 @@ package fsm
 import (
 	"cmp"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protowire"
 )
-
-// Format is the highest entry and snapshot format that this build reads, and the one it writes.
-const Format = 1
 
 // MaxSealed is the longest encrypted key in bytes.
 const MaxSealed = 512
@@ -43,15 +38,6 @@ type Candidate struct {
 
 // Tick changes nothing. A node that has applied it has all entries that were committed before it was proposed.
 type Tick struct{}
-
-// NeedsTime reports whether op is refused in an entry without a time.
-func NeedsTime(op Op) bool {
-	switch op.(type) {
-	case Issue, Rotate, Expire:
-		return true
-	}
-	return false
-}
 
 // Result is the result of a command.
 type Result struct {
@@ -150,8 +136,8 @@ func (cmd *Command) check() *Refusal {
 
 func (cmd *Command) fields(c *codec) {
 	nonzero(c, 1, "origin", &cmd.Origin)
-	for n, operation := range operations {
-		if operation != nil && operation(c, protowire.Number(n), &cmd.Op) {
+	for i := range operations {
+		if o := &operations[i]; o.code(c, o.field, &cmd.Op) {
 			return
 		}
 	}

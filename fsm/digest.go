@@ -41,7 +41,7 @@ func (d *draft) digest() uint64 {
 		repeated(&c, 1, "api_tokens", &d.apiTokens)
 		d.tokensHash = max(1, xxhash.Sum64(c.b))
 	}
-	h := header{head: d.head, format: 1}
+	h := header{head: d.head}
 	h.apiTokens = nil
 	c.b = slices.Grow(c.b[:0], 16<<10)
 	h.fields(&c)

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"math"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // Entry is a log entry with the commands of one group commit.
@@ -15,9 +13,6 @@ type Entry struct {
 	Time     time.Time
 	Commands []Command
 }
-
-// EntryFormat returns the lowest entry format that a member must read for c to be proposed.
-func EntryFormat(Command) int { return 1 }
 
 // EncodeEntry returns the bytes of a log entry. It fails on what the format cannot hold, such as text that is not UTF-8.
 // Command.Validate and Settings.Validate find all such faults, except two: a time before the Unix epoch or after the year
@@ -44,11 +39,17 @@ func DecodeEntry(b []byte) (Entry, error) {
 	return e, nil
 }
 
-func (e *Entry) fields(c *codec) {
-	format := uint32(1)
+// format returns the lowest format that can hold the entry.
+func (e *Entry) format() uint32 {
+	format := Format
 	for i := range e.Commands {
-		format = max(format, uint32(EntryFormat(e.Commands[i])))
+		format = max(format, EntryFormat(e.Commands[i]))
 	}
+	return uint32(format)
+}
+
+func (e *Entry) fields(c *codec) {
+	format := e.format()
 	if c.format(&format); c.err != nil {
 		return
 	}
@@ -57,52 +58,15 @@ func (e *Entry) fields(c *codec) {
 	if len(e.Commands) == 0 {
 		c.fail("it has no commands")
 	}
+	if c.reading && format != e.format() {
+		c.fail("it names format %d, and its commands have format %d", format, e.format())
+	}
 }
 
 func (c *codec) format(format *uint32) {
 	if number(c, 1, "format", format, math.MaxUint32); c.err == nil {
 		c.err = checkFormat(*format)
 	}
-}
-
-// operations has all operations, by their field numbers in the message Command.
-var operations = [...]func(*codec, protowire.Number, *Op) bool{
-	2:  operation[Found],
-	3:  operation[Issue],
-	4:  operation[Rotate],
-	5:  operation[Revoke],
-	6:  operation[RevokeEverybody],
-	7:  operation[Expire],
-	8:  operation[UpdateSettings],
-	9:  operation[PutMember],
-	10: operation[RemoveMember],
-	11: operation[Tick],
-	12: operation[ForgetMembers],
-	13: operation[SetTime],
-	14: operation[EndAhead],
-	30: operation[UseMasterKey],
-	31: operation[Rewrap],
-	32: operation[RetireMasterKey],
-	40: operation[PutAPIToken],
-	41: operation[RevokeAPIToken],
-}
-
-// operation writes or reads op, and reports whether it is a T.
-func operation[T Op, P pointer[T]](c *codec, n protowire.Number, op *Op) bool {
-	if c.reading && !c.has(n) {
-		return false
-	}
-	old, ok := (*op).(T)
-	if !c.reading && !ok {
-		return false
-	}
-	v := new(T)
-	*v = old
-	c.message(n, "op", P(v))
-	if c.reading {
-		*op = *v
-	}
-	return true
 }
 
 // roundUp rounds to whole milliseconds, away from zero: no TTL must become 0, which means the default.

@@ -244,7 +244,7 @@ func TestDecodeNamesTheField(t *testing.T) {
 
 func TestDecodeReportsANewerFormat(t *testing.T) {
 	unknown := protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)
-	b := textproto("Entry", fmt.Sprintf("format: %d commands {revoke {}}", Format+1))
+	b := textproto("Entry", fmt.Sprintf("format: %d commands {revoke {}}", NewestFormat+1))
 	for _, b := range [][]byte{b, append(b, unknown...)} {
 		if _, err := DecodeEntry(b); !errors.Is(err, ErrNewerFormat) {
 			t.Errorf("got %v", err)

@@ -2,11 +2,12 @@ package fsm
 
 import (
 	"cmp"
+	"strconv"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
 )
 
-// Found founds the cluster. It is refused if the cluster is founded already.
+// Found founds the cluster in format 1. It is refused if the cluster is founded already.
 type Found struct {
 	ClusterID string
 	Settings  Settings
@@ -32,6 +33,36 @@ func (op Found) apply(d *draft, r *Result) *Refusal {
 	d.keyringCheck = op.KeyringCheck
 	d.settings = op.Settings
 	r.Settings = op.Settings
-	d.audit(audit.Record{Kind: audit.ClusterFounded, Subject: op.ClusterID, Changes: settingsChanges(nil, &op.Settings)})
+	changes := settingsChanges(nil, &op.Settings)
+	if d.Format() > Format {
+		changes = append(changes, audit.Change{Name: "format", To: strconv.Itoa(d.Format())})
+	}
+	d.audit(audit.Record{Kind: audit.ClusterFounded, Subject: op.ClusterID, Changes: changes})
 	return nil
+}
+
+// InFormat returns the operation that founds the cluster in the given format.
+func (op Found) InFormat(format int) Op {
+	if format == Format {
+		return op
+	}
+	return FoundInFormat{Found: op, Format: format}
+}
+
+// FoundInFormat is Found for a cluster that begins with format 2 or higher.
+type FoundInFormat struct {
+	Found  Found
+	Format int
+}
+
+func (op FoundInFormat) check() *Refusal { return cmp.Or(op.Found.check(), checkNewFormat(op.Format)) }
+
+func (op *FoundInFormat) fields(c *codec) {
+	c.message(1, "found", &op.Found)
+	c.newFormat(2, &op.Format)
+}
+
+func (op FoundInFormat) apply(d *draft, r *Result) *Refusal {
+	d.setFormat(op.Format)
+	return op.Found.apply(d, r)
 }

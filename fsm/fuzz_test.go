@@ -76,7 +76,7 @@ func recordsOf(t tb, b []byte) []byte {
 
 func framed(records []byte) []byte {
 	var b bytes.Buffer
-	w := newRecordWriter(&b)
+	w := newRecordWriter(&b, Format)
 	w.emit(records)
 	if err := w.finish(); err != nil {
 		panic(err)

@@ -315,21 +315,6 @@ func (h *head) checkCandidates(op Op) *Refusal {
 	return nil
 }
 
-// candidates returns the new keys that op brings.
-func candidates(op Op) (all []*Candidate) {
-	switch op := op.(type) {
-	case Issue:
-		all = append(all, op.Candidate)
-	case Rotate:
-		all = append(all, &op.Candidate)
-	case Expire:
-		for i := range op.Items {
-			all = append(all, op.Items[i].Candidate)
-		}
-	}
-	return slices.DeleteFunc(all, func(c *Candidate) bool { return c == nil })
-}
-
 // FindCandidate returns the candidate with the random bits in a log entry, or nil. It is fast if there is none.
 func FindCandidate(entry []byte, random uint64) *Candidate {
 	// The field as it is encoded. Its tag is a tab character, which no text in an entry can have. So a forged token cannot name

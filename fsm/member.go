@@ -18,7 +18,7 @@ type Member struct {
 	RPCAddress  string
 	RaftAddress string
 	Version     string
-	// Format is the highest entry format that the node reads.
+	// Format is a format that the node reads. The leader records the cluster's format, even if the node reads newer ones.
 	Format int
 	// Replica nodes never become voters.
 	Replica bool
@@ -49,7 +49,8 @@ func (m *Member) fields(c *codec) {
 	c.bool(8, "replica", &m.Replica)
 }
 
-// PutMember adds or replaces a member. It is refused if the member was removed before.
+// PutMember adds or replaces a member. It is refused if the member was removed before, or does not read the
+// cluster's format.
 type PutMember struct{ Member Member }
 
 func (op PutMember) check() *Refusal { return op.Member.check() }
@@ -61,6 +62,9 @@ func (op PutMember) apply(d *draft, _ *Result) *Refusal {
 	m := op.Member
 	if d.Removed(m.ID) {
 		return &Refusal{Code: CodeRemovedMember, Field: "id", Message: "the member with this id was removed from the cluster"}
+	}
+	if m.Format < d.Format() {
+		return notReader(m, d.Format())
 	}
 	next := slices.Clone(d.members)
 	i, found := findMember(next, m.ID)

@@ -46,6 +46,8 @@ const (
 	CodeMasterKeyUsed
 	// CodeMasterKeyLacking means that a member may not have the new master key.
 	CodeMasterKeyLacking
+	// CodeFormat means that a member may not read the cluster's format, or the one to upgrade to.
+	CodeFormat
 )
 
 // Refusal is the result of a command that the state has refused. The command changed nothing, on any node.

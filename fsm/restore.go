@@ -70,6 +70,9 @@ func readSnapshot(from io.Reader) (*View, error) {
 	if err := cmp.Or(r.message(&h), h.check()); err != nil {
 		return nil, fmt.Errorf("its header: %w", err)
 	}
+	if h.Format() != int(r.format) {
+		return nil, fmt.Errorf("its frame has format %d, and its header format %d", r.format, h.Format())
+	}
 	v.head = h.head
 	if err := v.readMembers(r, h.memberCount); err != nil {
 		return nil, err
@@ -86,7 +89,7 @@ func readSnapshot(from io.Reader) (*View, error) {
 // check returns an error if no log leads to this state.
 func (h *head) check() error {
 	if !h.Founded() {
-		if h.revision != 0 {
+		if h.revision != 0 || h.Format() != Format {
 			return errors.New("it names no cluster")
 		}
 		return nil
@@ -94,6 +97,11 @@ func (h *head) check() error {
 	found := Found{ClusterID: h.clusterID, Settings: h.settings, KeyringCheck: h.keyringCheck}
 	if r := found.check(); r != nil {
 		return r
+	}
+	for i, id := range h.predecessors {
+		if checkText("id", id, true) != nil || id == h.clusterID {
+			return fmt.Errorf("predecessor %d is not the id of another cluster", i+1)
+		}
 	}
 	return cmp.Or(h.checkRemoved(), h.checkAPITokens(), h.checkMasterKeys())
 }
@@ -129,6 +137,9 @@ func (v *View) readMembers(r *recordReader, count uint64) error {
 		}
 		if v.Removed(m.ID) {
 			return fmt.Errorf("member %d was removed", i+1)
+		}
+		if m.Format < v.Format() {
+			return notReader(m, v.Format())
 		}
 		v.members = append(v.members, m)
 	}

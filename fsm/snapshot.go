@@ -48,17 +48,17 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 // Release does nothing.
 func (snapshot) Release() {}
 
-// WriteSnapshot writes the View as a snapshot. Equal states have equal bytes, on every node. It fails if the sessions in memory have
-// changed since they were put there, as by a fault of the memory.
+// WriteSnapshot writes the View as a snapshot in the cluster's format. Equal states have equal bytes, on every node.
+// It fails if the sessions in memory have changed since they were put there, as by a fault of the memory.
 func (v *View) WriteSnapshot(w io.Writer) error {
-	if err := v.write(newRecordWriter(w)); err != nil {
+	if err := v.write(newRecordWriter(w, v.Format())); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return nil
 }
 
 func (v *View) write(w *recordWriter) error {
-	h := header{head: v.head, format: Format, memberCount: uint64(len(v.members)), sessionCount: uint64(v.sessions.Len())}
+	h := header{head: v.head, memberCount: uint64(len(v.members)), sessionCount: uint64(v.sessions.Len())}
 	if err := w.message(&h); err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 
 func TestSnapshotOfANewerFormat(t *testing.T) {
 	b := snapshotOf(t, New(Config{}))
-	binary.BigEndian.PutUint32(b[len(magic):], Format+1)
+	binary.BigEndian.PutUint32(b[len(magic):], NewestFormat+1)
 	if _, err := ReadSnapshot(bytes.NewReader(b)); !errors.Is(err, ErrNewerFormat) {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestSnapshotOfANewerFormat(t *testing.T) {
 // frame returns a snapshot of the records, with a valid checksum.
 func frame(records ...[]byte) []byte {
 	var b bytes.Buffer
-	w := newRecordWriter(&b)
+	w := newRecordWriter(&b, Format)
 	for _, r := range records {
 		if err := w.record(r); err != nil {
 			panic(err)

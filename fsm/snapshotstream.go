@@ -35,9 +35,9 @@ type recordWriter struct {
 	buf []byte
 }
 
-func newRecordWriter(w io.Writer) *recordWriter {
+func newRecordWriter(w io.Writer, format int) *recordWriter {
 	r := &recordWriter{w: bufio.NewWriterSize(w, 1<<16), sum: sha256.New()}
-	r.emit(binary.BigEndian.AppendUint32([]byte(magic), Format))
+	r.emit(binary.BigEndian.AppendUint32([]byte(magic), uint32(format)))
 	return r
 }
 
@@ -75,6 +75,8 @@ type recordReader struct {
 	r   *bufio.Reader
 	sum hash.Hash
 	buf []byte
+	// format is the one in the frame.
+	format uint32
 }
 
 var errCutOff = errors.New("it is truncated")
@@ -88,7 +90,8 @@ func newRecordReader(r io.Reader) (*recordReader, error) {
 	if string(head[:len(magic)]) != magic {
 		return nil, errors.New("it is not a snapshot of Keyquorum")
 	}
-	if err := checkFormat(binary.BigEndian.Uint32(head[len(magic):])); err != nil {
+	rr.format = binary.BigEndian.Uint32(head[len(magic):])
+	if err := checkFormat(rr.format); err != nil {
 		return nil, err
 	}
 	return rr, nil
@@ -177,15 +180,18 @@ func (r *recordReader) finish() error {
 // header is a snapshot's first record.
 type header struct {
 	head
-	format       uint32
 	memberCount  uint64
 	sessionCount uint64
 }
 
 // fields ends early before the founding: there is no more than position and time.
 func (h *header) fields(c *codec) {
-	if c.format(&h.format); c.err != nil {
+	format := uint32(h.Format())
+	if c.format(&format); c.err != nil {
 		return
+	}
+	if c.reading {
+		h.setFormat(int(format))
 	}
 	number(c, 2, "position", &h.position, math.MaxUint64)
 	number(c, 3, "revision", &h.revision, math.MaxUint64)
@@ -212,4 +218,7 @@ func (h *header) fields(c *codec) {
 	repeated(c, 40, "master_keys", &h.masterKeys)
 	repeated(c, 50, "api_tokens", &h.apiTokens)
 	number(c, 60, "end_after_ms", &h.endAfter, maxTime)
+	if c.texts(70, "predecessors", &h.predecessors); len(h.predecessors) > 0 && format < 2 {
+		c.fail("predecessors need format 2")
+	}
 }

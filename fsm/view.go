@@ -42,6 +42,10 @@ type head struct {
 	tokensHash uint64
 	// endAfter is the time that a SetTime has set, in milliseconds, until EndAhead has ended what was renewed after it; else 0.
 	endAfter int64
+	// format is the cluster's format; 0 for format 1.
+	format int
+	// predecessors are the ids of the clusters that this one was recovered from, oldest first. They need format 2.
+	predecessors []string
 }
 
 var byName = &cowtree.Order[string, *Session]{
@@ -70,6 +74,9 @@ func (h *head) Founded() bool { return h.clusterID != "" }
 
 // ClusterID returns an empty string until the cluster is founded.
 func (v *View) ClusterID() string { return v.clusterID }
+
+// Predecessors returns the ids of the clusters that this one was recovered from, oldest first.
+func (v *View) Predecessors() []string { return slices.Clone(v.predecessors) }
 
 // KeyringCheck returns a known text, encrypted with the primary master key. It shows whether a keyring is the right one.
 func (v *View) KeyringCheck() []byte { return slices.Clone(v.keyringCheck) }

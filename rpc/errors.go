@@ -75,6 +75,7 @@ var refusals = map[fsm.Code]connect.Code{
 	fsm.CodeMasterKeyInUse:   connect.CodeInvalidArgument,
 	fsm.CodeMasterKeyUsed:    connect.CodeAborted,
 	fsm.CodeMasterKeyLacking: connect.CodeUnavailable,
+	fsm.CodeFormat:           connect.CodeFailedPrecondition,
 }
 
 // wireError returns what a caller is told of an error, which must not be nil.

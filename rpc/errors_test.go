@@ -84,6 +84,7 @@ var mapping = []struct {
 	{name: "CodeMasterKeyInUse", err: &fsm.Refusal{Code: fsm.CodeMasterKeyInUse, Field: "masterKey", Message: "still seals 3"}, code: connect.CodeInvalidArgument, message: "masterKey: still seals 3", field: "masterKey"},
 	{name: "CodeMasterKeyUsed", err: &fsm.Refusal{Code: fsm.CodeMasterKeyUsed, Message: "was in use"}, code: connect.CodeAborted},
 	{name: "CodeMasterKeyLacking", err: &fsm.Refusal{Code: fsm.CodeMasterKeyLacking, Message: "n2 lacks it"}, code: connect.CodeUnavailable},
+	{name: "CodeFormat", err: &fsm.Refusal{Code: fsm.CodeFormat, Message: "n2"}, code: connect.CodeFailedPrecondition},
 	{name: "deadline", err: context.DeadlineExceeded, code: connect.CodeDeadlineExceeded, message: "the request took longer than its timeout"},
 	{name: "canceled", err: context.Canceled, code: connect.CodeCanceled, message: "the caller canceled the request"},
 	{name: "anything else", err: errors.New("disk on fire"), code: connect.CodeInternal, message: "internal error"},

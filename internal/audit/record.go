@@ -42,6 +42,8 @@ const (
 	TokenIssued Kind = "TOKEN_ISSUED"
 	// SettingsChanged has the changes.
 	SettingsChanged Kind = "SETTINGS_CHANGED"
+	// ClusterUpgraded has the change of the cluster's format.
+	ClusterUpgraded Kind = "CLUSTER_UPGRADED"
 	// TimeSet is for the log's time that was set back.
 	TimeSet Kind = "TIME_SET"
 	// MemberAdded, MemberChanged and MemberRemoved have the member's id as their subject.
@@ -64,6 +66,7 @@ var (
 	userKinds    = []Kind{TokenIssued, KeyMade, KeyRotated, KeyDeleted, KeyRewrapped, SessionEnded, Revoked}
 	clusterKinds = []Kind{
 		EverybodyRevoked, ClusterFounded, SettingsChanged, TimeSet, MemberAdded, MemberChanged, MemberRemoved,
+		ClusterUpgraded,
 		APITokenMade, APITokenRevoked, APITokenForgotten, MasterKeyUsed, MasterKeyRetired,
 	}
 )
