@@ -23,6 +23,7 @@ import (
 	"github.com/keyquorum/keyquorum/node/consensus/raftnet"
 	"github.com/keyquorum/keyquorum/node/divergence"
 	"github.com/keyquorum/keyquorum/node/freshness"
+	"github.com/keyquorum/keyquorum/node/internal/backups"
 	"github.com/keyquorum/keyquorum/node/internal/space"
 	"github.com/keyquorum/keyquorum/node/keyring"
 	"github.com/keyquorum/keyquorum/node/keys"
@@ -196,6 +197,7 @@ func (n *Node) build() {
 		Now: n.logTime.Now, Last: n.logTime.Last, Serving: n.serving,
 	}
 	n.Services.Access = n.access
+	n.Services.Backup = &backups.Service{Node: backupSource{n}, Keyring: n.cfg.Keyring, Logger: n.log}
 	n.Services.Audit, n.Services.PeerAudit = audit, audit
 	n.Services.Clock = clock.Service{Self: n.cfg.ID, Wall: n.cfg.Wall, Carried: n.clock.Carried, Heard: n.reach.Heard}
 }

@@ -48,7 +48,7 @@ func (n *fakeNode) config() rpc.Config {
 	audit := fakeAudit{n}
 	return rpc.Config{
 		Services: rpc.Services{
-			Tokens: n, Sessions: n, Leases: n, Cluster: n, Settings: n, Keyring: n, Access: n, Audit: audit, Clock: n, Freshness: n, Membership: n, PeerAudit: n,
+			Tokens: n, Sessions: n, Leases: n, Cluster: n, Settings: n, Keyring: n, Access: n, Backup: n, Audit: audit, Clock: n, Freshness: n, Membership: n, PeerAudit: n,
 		},
 		Name: "n1", Ready: func() error { return n.ready }, Live: func() error { return n.live }, MayBeMember: n.mayBeMember,
 		Registry: prometheus.NewRegistry(),
@@ -185,6 +185,10 @@ func (n *fakeNode) RetireMasterKey(ctx context.Context, req *v1.RetireMasterKeyR
 
 func (n *fakeNode) CreateAPIToken(ctx context.Context, req *v1.CreateAPITokenRequest) (*v1.CreateAPITokenResponse, error) {
 	return answer(ctx, n, req, &v1.CreateAPITokenResponse{Token: "kq_x", Id: "x"})
+}
+
+func (n *fakeNode) CreateBackup(ctx context.Context, req *v1.CreateBackupRequest) (*v1.CreateBackupResponse, error) {
+	return answer(ctx, n, req, &v1.CreateBackupResponse{})
 }
 
 func (n *fakeNode) ListAPITokens(ctx context.Context, req *v1.ListAPITokensRequest) (*v1.ListAPITokensResponse, error) {

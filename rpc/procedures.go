@@ -67,6 +67,8 @@ var procedures = map[string]procedure{
 	keyquorumv1connect.KeyringServiceKeyringStatusProcedure:   {bulk, operator, noLimits, nil}, // it asks all members
 	keyquorumv1connect.KeyringServiceRetireMasterKeyProcedure: {writes, operator, noLimits, checked(checkRetireMasterKey)},
 
+	keyquorumv1connect.BackupServiceCreateBackupProcedure: {bulk, operator, noLimits, nil},
+
 	keyquorumv1connect.AuditServiceListProcedure: {bulk, auditor, noLimits, checked(checkPage)},
 
 	keyquorumv1connect.AuditServiceHeadProcedure: {reads, auditor, noLimits, nil},
@@ -93,6 +95,7 @@ func checked[Req any](check func(Req) error) func(any) error {
 var methods = func() map[string]protoreflect.MethodDescriptor {
 	all := make(map[string]protoreflect.MethodDescriptor)
 	for _, file := range []protoreflect.FileDescriptor{
+		v1.File_keyquorum_v1_backup_proto,
 		v1.File_keyquorum_v1_token_proto, v1.File_keyquorum_v1_session_proto, v1.File_keyquorum_v1_lease_proto, v1.File_keyquorum_v1_cluster_proto,
 		v1.File_keyquorum_v1_access_proto, v1.File_keyquorum_v1_audit_proto, peerv1.File_keyquorum_peer_v1_peer_proto,
 	} {

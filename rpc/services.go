@@ -24,6 +24,8 @@ type Services struct {
 	Keyring  keyquorumv1connect.KeyringServiceHandler
 	Access   keyquorumv1connect.AccessServiceHandler
 	Audit    keyquorumv1connect.AuditServiceHandler
+	// Backup is optional.
+	Backup keyquorumv1connect.BackupServiceHandler
 
 	// The services that the nodes of a cluster call at each other.
 	Clock      peerv1connect.ClockServiceHandler
@@ -41,6 +43,9 @@ func (s Services) mount(mux *http.ServeMux, opts connect.HandlerOption) {
 	mux.Handle(keyquorumv1connect.NewKeyringServiceHandler(s.Keyring, opts))
 	mux.Handle(keyquorumv1connect.NewAccessServiceHandler(s.Access, opts))
 	mux.Handle(keyquorumv1connect.NewAuditServiceHandler(s.Audit, opts))
+	if s.Backup != nil {
+		mux.Handle(keyquorumv1connect.NewBackupServiceHandler(s.Backup, opts))
+	}
 	mux.Handle(peerv1connect.NewClockServiceHandler(s.Clock, opts))
 	mux.Handle(peerv1connect.NewFreshnessServiceHandler(s.Freshness, opts))
 	mux.Handle(peerv1connect.NewMembershipServiceHandler(s.Membership, opts))

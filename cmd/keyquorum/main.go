@@ -32,6 +32,7 @@ type commands struct {
 	Status   statusCommand   `cmd:"" group:"Cluster" example:"status" help:"Show the cluster and its nodes, and what to do. The exit code is 0 if the cluster is healthy, 1 if it accepts writes but something is to be done, and 3 if it accepts no writes or nobody answers."`
 	Health   healthCommand   `cmd:"" group:"Cluster" example:"health --addr http://127.0.0.1:7403" help:"Ask one node whether it can serve. The exit code is 0 if it can, 1 if not, and 3 if nothing answers. A --probe-listen address has no TLS: write http:// before it."`
 	Settings settingsCommand `cmd:"" group:"Cluster" example:"settings default-ttl=10m mode=strict" help:"Show or change the settings of the cluster. Tokens that were issued before do not change."`
+	Backup   backupCommand   `cmd:"" group:"Cluster" example:"backup create --output keyquorum.backup" help:"Create and check backups. \"keyquorum init --from\" recovers a cluster from one."`
 	Remove   removeCommand   `cmd:"" group:"Cluster" example:"remove n3" help:"Remove a node permanently. It stops serving. This is refused if the cluster would lose its quorum."`
 	SetTime  setTimeCommand  `cmd:"" group:"Cluster" example:"set-time" help:"Set the log's time back after clocks were ahead. Use it if \"keyquorum status\" names it, and only when the clocks are right again. Users who logged in after the new time, by the log, have to log in again."`
 

@@ -76,6 +76,7 @@ type Server struct {
 	Certs *certs.Source
 
 	gossip *gossip.Gossip
+	store  *datadir.Store
 	// release undoes what Open did, in reverse order.
 	release []func() error
 }
@@ -143,6 +144,7 @@ func (s *Server) openDisk(cfg *Config) error {
 		return err
 	}
 	s.later(store.Close)
+	s.store = store
 	if n.Snapshots, err = dir.Snapshots(consensus.Logger(n.Logger)); err != nil {
 		return err
 	}
@@ -258,7 +260,7 @@ func (s *Server) Run(ctx context.Context) error {
 	if s.Certs != nil {
 		all.Go(func() error { return s.Certs.Run(work) })
 	}
-	err := s.Node.Run(ctx)
+	err := s.runNode(ctx)
 	stop()
 	err = errors.Join(err, all.Wait())
 	if errors.Is(err, node.ErrStuck) {

@@ -1,0 +1,48 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/keyquorum/keyquorum/node"
+)
+
+const (
+	commitIndexInterval = time.Second
+	// lastSaveTimeout keeps a hanging disk from blocking the shutdown.
+	lastSaveTimeout = 10 * time.Second
+)
+
+// runNode runs the node, and saves its commit index periodically and at the end, for backups of the stopped node.
+func (s *Server) runNode(ctx context.Context) error {
+	stop, saved := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(saved)
+		s.saveCommitIndex(stop)
+	}()
+	err := s.Node.Run(ctx)
+	close(stop)
+	if errors.Is(err, node.ErrStuck) {
+		return err
+	}
+	select {
+	case <-saved:
+		return err
+	case <-time.After(lastSaveTimeout):
+		return errors.Join(err, node.ErrStuck)
+	}
+}
+
+func (s *Server) saveCommitIndex(stop <-chan struct{}) {
+	for last := false; !last; {
+		select {
+		case <-stop:
+			last = true
+		case <-time.After(commitIndexInterval):
+		}
+		if s.store.SaveCommitIndex(s.View().Position()) != nil {
+			return // the store reports a failed write, and halts the node
+		}
+	}
+}
