@@ -16,6 +16,7 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/refusal"
+	"github.com/keyquorum/keyquorum/internal/seed"
 	"github.com/keyquorum/keyquorum/node/access"
 	"github.com/keyquorum/keyquorum/node/auditing"
 	"github.com/keyquorum/keyquorum/node/clock"
@@ -103,7 +104,7 @@ func New(cfg Config) (*Node, error) {
 		Store: cfg.Audit, Block: cfg.AuditFailure != "warn", Peers: n.others, Request: auditing.RequestFromPeers(n.peers, cfg.ID), Logger: n.log,
 		Space: n.space,
 	})
-	n.fsm = fsm.New(fsm.Config{OnHalt: n.halt, Audit: n.trail})
+	n.fsm = fsm.New(fsm.Config{OnHalt: n.halt, Audit: seed.Audit{Audit: n.trail, Stable: cfg.Stable}})
 	n.metrics = newMetrics(cfg.Registry)
 	n.reach = reach.New(reach.Config{ // before Raft, which sends messages as soon as it starts
 		Self: cfg.ID, Address: cfg.RPCAddress, Voters: func() []string { return n.raft.Voters() }, View: n.fsm.View, Leading: n.leading.Load,

@@ -25,6 +25,9 @@ type Kind string
 const (
 	// ClusterFounded has the cluster's id as its subject, and its settings as changes.
 	ClusterFounded Kind = "CLUSTER_FOUNDED"
+	// ClusterRecovered has the new cluster's id as its subject. Its changes name the old cluster, the head of its
+	// chain, what was kept, and the settings.
+	ClusterRecovered Kind = "CLUSTER_RECOVERED"
 	// KeyMade: a session began, with a first key.
 	KeyMade Kind = "KEY_MADE"
 	// KeyRotated has the new active key, the one before it, and the reason.
@@ -65,6 +68,7 @@ const (
 var (
 	userKinds    = []Kind{TokenIssued, KeyMade, KeyRotated, KeyDeleted, KeyRewrapped, SessionEnded, Revoked}
 	clusterKinds = []Kind{
+		ClusterRecovered,
 		EverybodyRevoked, ClusterFounded, SettingsChanged, TimeSet, MemberAdded, MemberChanged, MemberRemoved,
 		ClusterUpgraded,
 		APITokenMade, APITokenRevoked, APITokenForgotten, MasterKeyUsed, MasterKeyRetired,

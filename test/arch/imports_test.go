@@ -56,18 +56,27 @@ var layers = []layer{
 	},
 	{
 		"node/",
-		append([]string{"node/", "rpc", "fsm", "internal/backup", "internal/certs", "internal/seal", "internal/token"}, leaves...),
+		append([]string{
+			"node/", "rpc", "fsm", "internal/backup", "internal/certs", "internal/seal", "internal/seed", "internal/token",
+		}, leaves...),
 		"node puts the packages beneath it together, so that each can be tested alone: none may know node",
 	},
 	{
 		"node",
-		append([]string{"node", "rpc", "fsm", "internal/backup", "internal/certs", "internal/seal", "internal/token"}, leaves...),
+		append([]string{
+			"node", "rpc", "fsm", "internal/backup", "internal/certs", "internal/seal", "internal/seed", "internal/token",
+		}, leaves...),
 		"stores, gossip and data directories are adapters: internal/server hands them in through node's config",
 	},
 	{
 		"internal/backup/stopped",
 		[]string{"internal", "fsm", "node/consensus/raftstore"},
 		"it reads a data directory as a node would, without running one",
+	},
+	{
+		"internal/seed",
+		[]string{"fsm", "internal/audit", "node/consensus"},
+		"running and stopped nodes are seeded in the same way",
 	},
 	{
 		"internal/backup",
@@ -122,7 +131,7 @@ var vendors = []vendor{
 	},
 	{
 		"github.com/hashicorp/raft",
-		[]string{"fsm", "node", "internal/datadir", "internal/backup/stopped", "cmd", "client/clienttest", "test"},
+		[]string{"fsm", "node", "internal/seed", "internal/datadir", "internal/backup/stopped", "cmd", "client/clienttest", "test"},
 		"raft sits behind the node; fsm and the stores implement its interfaces",
 	},
 	{"go.etcd.io/bbolt", []string{"internal/datadir", "test"}, "the log's store is an adapter"},
