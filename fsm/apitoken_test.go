@@ -109,7 +109,7 @@ func TestCommandsOfARevokedAPITokenAreRefused(t *testing.T) {
 		}
 	}
 	r.ok(at(2), RevokeAPIToken{ID: "revoked"})
-	for _, op := range everyOp()[1:] {
+	for _, op := range everyLaterOp() {
 		for _, id := range []string{"revoked", "expiring"} {
 			before := r.View()
 			res := r.by(id, at(60), op)

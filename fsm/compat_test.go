@@ -17,16 +17,14 @@ import (
 	"github.com/keyquorum/keyquorum/internal/audit"
 )
 
-var update = flag.Bool("update", false, "write the golden files of the current format")
+var update = flag.Bool("update", false, "write the golden files that are missing")
 
-// golden is where the files of the current format are. The folder and the test of a released format are kept forever.
-var golden = filepath.Join("..", "test", "compat", "fsm", fmt.Sprintf("format-%d", Format))
-
-// goldenFile returns the file's bytes. With -update, it writes them first.
-func goldenFile(t *testing.T, name string, now []byte) []byte {
+// goldenFile returns the bytes of a file of a format. With -update, it first writes the file if it is missing. Released
+// files are kept forever, and never change.
+func goldenFile(t *testing.T, format int, name string, now []byte) []byte {
 	t.Helper()
-	path := filepath.Join(golden, name)
-	if *update {
+	path := filepath.Join("..", "test", "compat", "fsm", fmt.Sprint("format-", format), name)
+	if _, err := os.Stat(path); *update && os.IsNotExist(err) {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +51,7 @@ func TestGoldenEntries(t *testing.T) {
 			t.Fatal(err)
 		}
 		name := fmt.Sprintf("entry-%02d-%s.golden", i, strings.ToLower(reflect.TypeOf(op).Name()))
-		b := goldenFile(t, name, now)
+		b := goldenFile(t, EntryFormat(want.Commands[0]), name, now)
 		got, err := DecodeEntry(b)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -72,9 +70,14 @@ func TestGoldenEntries(t *testing.T) {
 // it replays the log, it must reach the state of the nodes that applied the log earlier.
 func TestGoldenHistory(t *testing.T) {
 	log, snapshot := history(t)
+	checkGoldenHistory(t, 1, "history", log, snapshot)
+}
+
+func checkGoldenHistory(t *testing.T, format int, name string, log, snapshot []byte) {
+	t.Helper()
 	var records kept
 	f := New(Config{Audit: &records})
-	for i, entry := range splitLog(t, goldenFile(t, "history.golden", log)) {
+	for i, entry := range splitLog(t, goldenFile(t, format, name+".golden", log)) {
 		f.Apply(&raft.Log{Index: uint64(i + 1), Type: raft.LogCommand, Data: entry})
 	}
 	if f.Err() != nil {
@@ -84,10 +87,10 @@ func TestGoldenHistory(t *testing.T) {
 	for i := range records.entries {
 		lines, _ = audit.AppendLine(lines, &records.entries[i])
 	}
-	if want := goldenFile(t, "history.jsonl", lines); !bytes.Equal(lines, want) {
+	if want := goldenFile(t, format, name+".jsonl", lines); !bytes.Equal(lines, want) {
 		t.Errorf("the log leads to the audit records\n%s\nwant\n%s", lines, want)
 	}
-	want := goldenFile(t, "history.snap", snapshot)
+	want := goldenFile(t, format, name+".snap", snapshot)
 	if got := snapshotOf(t, f); !bytes.Equal(got, want) {
 		t.Fatalf("the log leads to\n%x\nwant\n%x", got, want)
 	}

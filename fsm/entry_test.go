@@ -58,7 +58,14 @@ func everyOp() []Op {
 		RetireMasterKey{ID: 0x01020304},
 		SetTime{From: at(9), To: at(5)},
 		EndAhead{Sessions: []SessionName{{User: "ada", Session: "phone"}, {User: "bob"}}, Last: true},
+		Upgrade{Format: 2, Readers: []string{"n1", "n2"}},
+		FoundInFormat{Found: Found{ClusterID: "cluster", Settings: s, KeyringCheck: []byte("check")}, Format: 2},
 	}
+}
+
+// everyLaterOp is everyOp without the operations that found a cluster.
+func everyLaterOp() []Op {
+	return slices.DeleteFunc(everyOp(), func(op Op) bool { return strings.HasPrefix(reflect.TypeOf(op).Name(), "Found") })
 }
 
 func TestEntryRoundTrip(t *testing.T) {
@@ -254,7 +261,7 @@ func TestDecodeReportsANewerFormat(t *testing.T) {
 
 func TestEntryFormatsAreReadable(t *testing.T) {
 	for _, op := range everyOp() {
-		if f := EntryFormat(Command{Op: op}); f < 1 || f > Format {
+		if f := EntryFormat(Command{Op: op}); f < 1 || f > NewestFormat {
 			t.Errorf("%T needs format %d", op, f)
 		}
 	}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"encoding/binary"
 	"reflect"
 	"testing"
 
@@ -76,7 +77,11 @@ func recordsOf(t tb, b []byte) []byte {
 
 func framed(records []byte) []byte {
 	var b bytes.Buffer
-	w := newRecordWriter(&b, Format)
+	format := Format
+	if _, n := binary.Uvarint(records); n > 0 && len(records) > n+1 {
+		format = int(records[n+1]) // the header's first field
+	}
+	w := newRecordWriter(&b, format)
 	w.emit(records)
 	if err := w.finish(); err != nil {
 		panic(err)

@@ -9,7 +9,7 @@ import (
 
 func TestFoundedOnceAndFirst(t *testing.T) {
 	r := &rig{FSM: New(Config{}), t: t}
-	for _, op := range everyOp()[1:] { // the first is Found
+	for _, op := range everyLaterOp() {
 		r.refused(at(0), op, CodeNotFounded)
 	}
 	if r.View().Founded() {

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/refusal"
 	"github.com/keyquorum/keyquorum/internal/seal"
@@ -61,6 +62,9 @@ type Config struct {
 	ID string
 	// Version is the build's, for the member record; may be empty.
 	Version string
+	// MaxFormat is the newest format that the node reports it can read; fsm.NewestFormat if zero. Tests lower it to
+	// stand in for an older version.
+	MaxFormat int
 
 	// RPCListener and RaftListener are closed by the node.
 	RPCListener, RaftListener net.Listener
@@ -122,6 +126,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.Discovery = cmp.Or[members.Discovery](c.Discovery, members.NoDiscovery{})
 	c.Audit = cmp.Or[auditing.Store](c.Audit, new(auditing.Memory))
+	c.MaxFormat = cmp.Or(c.MaxFormat, fsm.NewestFormat)
 	c.MaxConns = cmp.Or(c.MaxConns, 2048)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Registry = cmp.Or(c.Registry, prometheus.NewRegistry())
@@ -160,5 +165,8 @@ func (c Config) Validate() error {
 	need(c.Snapshots != nil, "Snapshots")
 	need(c.Keyring != nil, "Keyring")
 	need(c.KeyringProvider == nil || c.KeyringInterval > 0, "KeyringInterval")
+	if c.MaxFormat < 0 || c.MaxFormat > fsm.NewestFormat {
+		faults = append(faults, fmt.Errorf("MaxFormat must be 0 to %d", fsm.NewestFormat))
+	}
 	return errors.Join(faults...)
 }

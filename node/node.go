@@ -169,7 +169,7 @@ func (n *Node) build() {
 	n.members = members.NewService(members.ServiceConfig{
 		Self: fsm.Member{
 			ID: n.cfg.ID, Name: n.cfg.Name, Region: n.cfg.Region, Version: n.cfg.Version, Replica: n.cfg.Replica,
-			RPCAddress: n.cfg.RPCAddress, RaftAddress: n.cfg.RaftAddress, Format: fsm.Format,
+			RPCAddress: n.cfg.RPCAddress, RaftAddress: n.cfg.RaftAddress, Format: n.cfg.MaxFormat,
 		},
 		Raft: n.raft, FSM: n.fsm, Peers: n.peers, Discovery: n.cfg.Discovery, Keyring: ring, Timing: n.cfg.Timing, Leader: leader,
 		Propose: n.propose, Leading: n.leading.Load, Fresh: n.fresh, Unfit: func() error { return cmp.Or(n.unfitToLead(), n.reach.CheckOutbound()) },
@@ -192,6 +192,7 @@ func (n *Node) build() {
 	n.Services.Tokens, n.Services.Sessions, n.Services.Leases = tokens, tokens, n.leases
 	n.Services.Keyring, n.Services.Membership = n.keyring, membership{n.members, n.space}
 	n.Services.Cluster = &cluster{n.members, n.logTime, n}
+	n.Services.Upgrade = n.members
 	n.Services.Settings = &settings.Service{Leader: leader, View: n.fsm.View, Unfounded: n.members.Unfounded, Propose: n.propose}
 	n.access = &access.Service{
 		Leader: leader, State: n.fsm.State, Age: n.freshness.Age, Propose: n.propose, Settle: n.settle,

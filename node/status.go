@@ -44,6 +44,12 @@ func (c *cluster) Status(context.Context, *v1.StatusRequest) (*v1.StatusResponse
 		CatchingUp:    n.catchingUp() != "",
 		Timing:        n.cfg.Timing.Name(),
 		TimingAdvice:  n.timing.Advice(),
+		Format:        uint32(view.Format()),
+		NewestFormat:  uint32(n.cfg.MaxFormat),
+	}
+	res.Node.Format = res.GetFormat()
+	if view.Founded() && view.Format() < n.cfg.MaxFormat {
+		res.UpgradeAdvice = `once all members run this node's version, run "keyquorum upgrade"`
 	}
 	if age, known := n.freshness.Age(n.fsm.State()); known {
 		res.Staleness = durationpb.New(age)

@@ -39,13 +39,14 @@ var failures = []struct {
 		errors: []error{fault.ErrTimeUnknown, fault.ErrBehind, fault.ErrShuttingDown, fault.ErrOverloaded},
 		code:   connect.CodeUnavailable, detail: &v1.Unavailable{Reason: v1.Unavailable_BUSY},
 	},
+	{errors: []error{fault.ErrFormat}, code: connect.CodeFailedPrecondition},
 	{errors: []error{fault.ErrNoSuchMember}, code: connect.CodeNotFound},
 	{errors: []error{fault.ErrNotVoter, fault.ErrLastVoter}, code: connect.CodeInvalidArgument, field: "node"},
 	{errors: []error{fault.ErrUnauthenticated}, code: connect.CodeUnauthenticated},
 	{errors: []error{fault.ErrPermissionDenied}, code: connect.CodePermissionDenied},
 	{
 		errors: []error{
-			fault.ErrClockOff, fault.ErrNotFounded, fault.ErrRemoved, fault.ErrDuplicate, fault.ErrAudit, fault.ErrFormat, fault.ErrHalted,
+			fault.ErrClockOff, fault.ErrNotFounded, fault.ErrRemoved, fault.ErrDuplicate, fault.ErrAudit, fault.ErrHalted,
 			fault.ErrDiverged, fault.ErrChallenge, fault.ErrQuorumAtRisk, fault.ErrNotHandedOver, fault.ErrMasterKey,
 			fault.ErrDiskSpace,
 		},

@@ -49,6 +49,7 @@ func (n *fakeNode) config() rpc.Config {
 	return rpc.Config{
 		Services: rpc.Services{
 			Tokens: n, Sessions: n, Leases: n, Cluster: n, Settings: n, Keyring: n, Access: n, Backup: n, Audit: audit, Clock: n, Freshness: n, Membership: n, PeerAudit: n,
+			Upgrade: n,
 		},
 		Name: "n1", Ready: func() error { return n.ready }, Live: func() error { return n.live }, MayBeMember: n.mayBeMember,
 		Registry: prometheus.NewRegistry(),
@@ -157,6 +158,10 @@ func (n *fakeNode) Members(ctx context.Context, req *v1.MembersRequest) (*v1.Mem
 
 func (n *fakeNode) Remove(ctx context.Context, req *v1.RemoveRequest) (*v1.RemoveResponse, error) {
 	return answer(ctx, n, req, &v1.RemoveResponse{NodeId: "id"})
+}
+
+func (n *fakeNode) Upgrade(ctx context.Context, req *v1.UpgradeRequest) (*v1.UpgradeResponse, error) {
+	return answer(ctx, n, req, &v1.UpgradeResponse{})
 }
 
 func (n *fakeNode) SetTime(ctx context.Context, req *v1.SetTimeRequest) (*v1.SetTimeResponse, error) {

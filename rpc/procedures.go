@@ -61,6 +61,8 @@ var procedures = map[string]procedure{
 	keyquorumv1connect.ClusterServiceTransferLeadershipProcedure: {writes, operator, noLimits, checked(checkTransfer)},
 	keyquorumv1connect.ClusterServiceSetTimeProcedure:            {writes, operator, noLimits, nil},
 
+	keyquorumv1connect.UpgradeServiceUpgradeProcedure: {writes, operator, noLimits, nil},
+
 	keyquorumv1connect.SettingsServiceGetSettingsProcedure:    {reads, operator, noLimits, nil},
 	keyquorumv1connect.SettingsServiceUpdateSettingsProcedure: {writes, operator, noLimits, checked(checkUpdateSettings)},
 
@@ -97,6 +99,7 @@ var methods = func() map[string]protoreflect.MethodDescriptor {
 	for _, file := range []protoreflect.FileDescriptor{
 		v1.File_keyquorum_v1_backup_proto,
 		v1.File_keyquorum_v1_token_proto, v1.File_keyquorum_v1_session_proto, v1.File_keyquorum_v1_lease_proto, v1.File_keyquorum_v1_cluster_proto,
+		v1.File_keyquorum_v1_upgrade_proto,
 		v1.File_keyquorum_v1_access_proto, v1.File_keyquorum_v1_audit_proto, peerv1.File_keyquorum_peer_v1_peer_proto,
 	} {
 		for s := range file.Services().Len() {

@@ -26,6 +26,8 @@ type Services struct {
 	Audit    keyquorumv1connect.AuditServiceHandler
 	// Backup is optional.
 	Backup keyquorumv1connect.BackupServiceHandler
+	// Upgrade is not served if it is nil.
+	Upgrade keyquorumv1connect.UpgradeServiceHandler
 
 	// The services that the nodes of a cluster call at each other.
 	Clock      peerv1connect.ClockServiceHandler
@@ -50,6 +52,9 @@ func (s Services) mount(mux *http.ServeMux, opts connect.HandlerOption) {
 	mux.Handle(peerv1connect.NewFreshnessServiceHandler(s.Freshness, opts))
 	mux.Handle(peerv1connect.NewMembershipServiceHandler(s.Membership, opts))
 	mux.Handle(peerv1connect.NewAuditServiceHandler(s.PeerAudit, opts))
+	if s.Upgrade != nil {
+		mux.Handle(keyquorumv1connect.NewUpgradeServiceHandler(s.Upgrade, opts))
+	}
 }
 
 // Bearer is the holder of an API token.

@@ -69,10 +69,11 @@ func foundedState(members []*member, keyring *seal.Keyring, settings fsm.Setting
 	if err != nil {
 		return nil, err
 	}
-	entry := fsm.Entry{Commands: []fsm.Command{{Op: fsm.Found{ClusterID: id, Settings: settings, KeyringCheck: check}}}}
+	found := fsm.Found{ClusterID: id, Settings: settings, KeyringCheck: check}
+	entry := fsm.Entry{Commands: []fsm.Command{{Op: found.InFormat(fsm.NewestFormat)}}}
 	for _, m := range members {
 		entry.Commands = append(entry.Commands, fsm.Command{Op: fsm.PutMember{Member: fsm.Member{
-			ID: m.id, Name: m.name, RPCAddress: m.rpc, RaftAddress: m.raft, Version: version, Format: fsm.Format,
+			ID: m.id, Name: m.name, RPCAddress: m.rpc, RaftAddress: m.raft, Version: version, Format: fsm.NewestFormat,
 		}}})
 	}
 	data, err := fsm.EncodeEntry(entry)

@@ -34,6 +34,7 @@ type commands struct {
 	Settings settingsCommand `cmd:"" group:"Cluster" example:"settings default-ttl=10m mode=strict" help:"Show or change the settings of the cluster. Tokens that were issued before do not change."`
 	Backup   backupCommand   `cmd:"" group:"Cluster" example:"backup create --output keyquorum.backup" help:"Create and check backups. \"keyquorum init --from\" recovers a cluster from one."`
 	Remove   removeCommand   `cmd:"" group:"Cluster" example:"remove n3" help:"Remove a node permanently. It stops serving. This is refused if the cluster would lose its quorum."`
+	Upgrade  upgradeCommand  `cmd:"" group:"Cluster" example:"upgrade" help:"Switch to the newest format after all nodes are updated. Until then, new features are off, and each node can go back to the old version. This cannot be undone. It is refused while a member is too old or does not respond, and it is safe to run again."`
 	SetTime  setTimeCommand  `cmd:"" group:"Cluster" example:"set-time" help:"Set the log's time back after clocks were ahead. Use it if \"keyquorum status\" names it, and only when the clocks are right again. Users who logged in after the new time, by the log, have to log in again."`
 
 	APIToken apiTokenCommand `cmd:"" name:"api-token" group:"Access and keys" example:"api-token" help:"Show API tokens, for callers without a certificate."`

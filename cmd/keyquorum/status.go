@@ -36,6 +36,9 @@ func (c *statusCommand) Run(ctx context.Context, s *cli.Session) error {
 	all := clusterWide(first, rows)
 	err = s.Answer(all, nil, func(out *cli.Printer) {
 		printSummary(out, verdict, all.GetWarnings())
+		if advice := all.GetUpgradeAdvice(); advice != "" {
+			out.Paragraph("UPGRADE: %s", advice)
+		}
 		if res != first {
 			out.Paragraph("%s was asked first, and is not ready: %s", first.GetNode().GetName(), first.GetNotReadyBecause())
 		}
@@ -106,12 +109,17 @@ func printStatus(out *cli.Printer, res *v1.StatusResponse) {
 	if res.GetClock().GetKnown() {
 		now = cli.Stamp(res.GetClock().GetTime())
 	}
+	format := ""
+	if res.GetClusterId() != "" {
+		format = strconv.Itoa(max(1, int(res.GetFormat())))
+	}
 	out.Fields(cli.Fields{
 		{"cluster", cmp.Or(res.GetClusterId(), "not founded yet")},
 		{"leader", cmp.Or(nameOf(res.GetMembers(), res.GetLeaderId()), "unknown to this node")},
 		{"term", strconv.FormatUint(res.GetTerm(), 10)},
 		{"revision", strconv.FormatUint(res.GetRevision(), 10)},
 		{"sessions", fmt.Sprintf("%d, with %d keys", res.GetSessions(), res.GetKeys())},
+		{"format", format},
 		{"time", now},
 		{"seen by", res.GetNode().GetName()},
 	})

@@ -37,12 +37,14 @@ func attributed(rows []row, messagesOf func(*v1.StatusResponse) []string) (messa
 	return messages
 }
 
-// clusterWide returns the asked node's status with the warnings, refusals and lease holders of all members.
+// clusterWide returns the asked node's status with the formats, warnings, refusals and lease holders of all members.
 func clusterWide(asked *v1.StatusResponse, rows []row) *v1.StatusResponse {
 	if len(rows) == 0 {
 		return asked
 	}
 	all := proto.CloneOf(asked)
+	all.Format, all.NewestFormat = formatsOf(rows)
+	all.UpgradeAdvice = upgradeAdvice(rows)
 	all.Warnings = warningsOf(rows)
 	all.WritesRefusedBecause = cmp.Or(strings.Join(refusalsOf(rows), "; "), asked.GetWritesRefusedBecause())
 	all.LeaseHolders, all.LeaseHoldersTotal = nil, 0

@@ -41,8 +41,8 @@ var (
 	ErrDiskSpace = errors.New("too little disk space to issue tokens")
 	// ErrShuttingDown means that the node accepts no more requests.
 	ErrShuttingDown = errors.New("this node is shutting down")
-	// ErrFormat means that a member is too old to read the log entry that the request needs.
-	ErrFormat = errors.New("not all members can read this kind of entry yet: finish the upgrade")
+	// ErrFormat means that the request needs a newer format than the cluster has.
+	ErrFormat = errors.New(`this feature needs a newer format: update all nodes, then run "keyquorum upgrade"`)
 	// ErrChallenge means that a node answered a challenge that is unknown or has expired.
 	ErrChallenge = errors.New("the challenge is not valid")
 	// ErrQuorumAtRisk means that a removal would leave too few voters that answer.

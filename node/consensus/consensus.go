@@ -104,14 +104,8 @@ func (r *Raft) Close() error {
 	return errors.Join(r.Transport.Close(), stopped.Error())
 }
 
-// format returns the highest entry format that all members read.
-func (r *Raft) format() int {
-	lowest := fsm.Format
-	for _, m := range r.cfg.FSM.View().Members() {
-		lowest = min(lowest, m.Format)
-	}
-	return lowest
-}
+// format returns the cluster's format.
+func (r *Raft) format() int { return r.cfg.FSM.View().Format() }
 
 // LeaderID returns the id of the leader, as far as this node knows; empty if it knows none.
 func (r *Raft) LeaderID() string {

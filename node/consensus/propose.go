@@ -29,7 +29,7 @@ type ProposerConfig struct {
 	}
 	// Now returns the cluster's time, or why commands that need it have to wait.
 	Now func() (time.Time, error)
-	// Format returns the highest entry format that all members can read.
+	// Format returns the cluster's format. Commands that require a higher one get fault.ErrFormat.
 	Format func() int
 	// MaxInFlight limits the entries that are proposed and not committed yet; 2 if zero, so that neither disk nor network waits
 	// for the other.
@@ -117,8 +117,8 @@ func (p *Proposer) check(cmd fsm.Command) error {
 	if err := cmd.Validate(); err != nil {
 		return err
 	}
-	if need, have := fsm.EntryFormat(cmd), p.cfg.Format(); need > have {
-		return fmt.Errorf("%w (it needs format %d, a member reads up to %d)", fault.ErrFormat, need, have)
+	if need, have := fsm.RequiredFormat(cmd.Op), p.cfg.Format(); need > have {
+		return fmt.Errorf("%w (it needs format %d, and the cluster has format %d)", fault.ErrFormat, need, have)
 	}
 	return nil
 }
@@ -130,8 +130,7 @@ func (p *Proposer) enqueue(r *request) error {
 		return fault.ErrShuttingDown
 	}
 	queue := p.queue
-	switch r.cmd.Op.(type) {
-	case fsm.Revoke, fsm.RevokeEverybody, fsm.RevokeAPIToken, fsm.Tick: // leases depend on ticks
+	if fsm.Binds(r.cmd.Op) { // revocations, and the ticks that leases depend on
 		queue = p.urgent
 	}
 	select {

@@ -203,7 +203,8 @@ func (s *Service) found(ctx context.Context, settings fsm.Settings) (*v1.InitRes
 	if err != nil {
 		return nil, fmt.Errorf("prove the keyring: %w", err)
 	}
-	_, err = s.Propose(ctx, fsm.Command{Origin: rpc.OriginOf(ctx), Op: fsm.Found{ClusterID: id, Settings: settings, KeyringCheck: check}})
+	op := fsm.Found{ClusterID: id, Settings: settings, KeyringCheck: check}.InFormat(s.foundingFormat(ctx))
+	_, err = s.Propose(ctx, fsm.Command{Origin: rpc.OriginOf(ctx), Op: op})
 	if err != nil {
 		return nil, fmt.Errorf("found the cluster: %w", err)
 	}

@@ -69,7 +69,9 @@ func (j *Joiner) Run(ctx context.Context) error {
 }
 
 func (j *Joiner) look(ctx context.Context) error {
-	if record, ok := j.cfg.View().Member(j.cfg.Self.ID); ok && record == j.cfg.Self && j.cfg.Led() {
+	record, ok := j.cfg.View().Member(j.cfg.Self.ID)
+	record.Format = j.cfg.Self.Format // the record has the cluster's format
+	if ok && record == j.cfg.Self && j.cfg.Led() {
 		return nil
 	}
 	for _, address := range j.cfg.Candidates() {

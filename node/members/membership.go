@@ -101,7 +101,7 @@ func (m *Manager) unlockMembers() { m.membersLock.Release(1) }
 // fault.ErrDuplicate if the member's record has another address, and another process answers there under the same identity: the
 // data directory was copied, and the two could vote twice;
 //
-// fault.InvalidError if the node could not read what the log may have.
+// fault.InvalidError if the node does not read the cluster's format.
 //
 // The record is written first. If the leader fails before it changes Raft's configuration, the next leader finishes that.
 func (m *Manager) Admit(ctx context.Context, member fsm.Member, process []byte) error {
@@ -116,31 +116,22 @@ func (m *Manager) Admit(ctx context.Context, member fsm.Member, process []byte) 
 		return fault.ErrRemoved
 	case known && current.RPCAddress != member.RPCAddress && m.duplicate(ctx, current, process):
 		return fault.ErrDuplicate
-	case member.Format < written(view):
+	case member.Format < view.Format():
 		return fault.Invalid("member.format", fmt.Sprintf(
-			"this node reads log entries up to format %d, and the cluster may have written some of format %d: run a newer version on it",
-			member.Format, written(view)))
+			"this node reads formats up to %d, and the cluster has format %d: run a newer version on it",
+			member.Format, view.Format()))
 	case !known:
 		if err := m.replace(ctx, view, member); err != nil {
 			return err
 		}
 	}
+	// A leader that reads only format 1 refuses nodes below the lowest format in the records. Recording a higher one
+	// before the upgrade would keep nodes from going back to that version.
+	member.Format = view.Format()
 	if err := m.record(ctx, member); err != nil {
 		return err
 	}
 	return m.place(ctx, member)
-}
-
-// written returns the highest format that a log entry can have. Entries have a format that all members can read, and no node is
-// admitted that cannot read it, so it never falls.
-func written(view *fsm.View) int {
-	lowest := 0
-	for i, m := range view.Members() {
-		if i == 0 || m.Format < lowest {
-			lowest = m.Format
-		}
-	}
-	return lowest
 }
 
 // duplicate reports whether another process answers as the member, at the address in its record.
@@ -216,11 +207,17 @@ func (m *Manager) answers(ctx context.Context, rpcAddress, id string) bool {
 
 // applied returns how far a member has applied the log. It fails if another node answers.
 func (m *Manager) applied(ctx context.Context, member fsm.Member) (uint64, error) {
+	status, err := m.status(ctx, member)
+	return status.GetAppliedIndex(), err
+}
+
+// status requests a member's status. It fails if another node answers.
+func (m *Manager) status(ctx context.Context, member fsm.Member) (*peerv1.NodeStatusResponse, error) {
 	status, err := m.cfg.Status(ctx, member.RPCAddress)
 	if err == nil && status.GetNodeId() != member.ID {
 		err = fmt.Errorf("%s is node %s, not %s", member.RPCAddress, status.GetNodeId(), member.ID)
 	}
-	return status.GetAppliedIndex(), err
+	return status, err
 }
 
 // record writes a member's record if it is new or has changed.

@@ -55,15 +55,16 @@ func (s *Service) joinAt(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	challenge := given.GetChallenge()
-	proof, err := s.Keyring.ProveUnder(given.GetMasterKey(), proofJoin, joinText(s.Self, challenge))
+	challenge, self := given.GetChallenge(), s.Self
+	self.Format = min(self.Format, newestFormat(given)) // a leader that reads only format 1 records it unchanged
+	proof, err := s.Keyring.ProveUnder(given.GetMasterKey(), proofJoin, joinText(self, challenge))
 	if err != nil {
 		return fmt.Errorf("prove the keyring: %w", err)
 	}
 	nonce := make([]byte, 16)
 	_, _ = rand.Read(nonce) // never fails: crypto/rand
 	res, err := at.Join(ctx, &peerv1.JoinRequest{
-		ClusterId: s.FSM.View().ClusterID(), Member: rpc.MemberMessage(s.Self),
+		ClusterId: s.FSM.View().ClusterID(), Member: rpc.MemberMessage(self),
 		Challenge: challenge, KeyringProof: proof, Nonce: nonce, Process: s.process,
 	})
 	switch {

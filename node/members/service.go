@@ -51,7 +51,7 @@ func (NoDiscovery) Changed() <-chan struct{} { return nil }
 
 // ServiceConfig is what a Service works with. Fields without a stated default are required.
 type ServiceConfig struct {
-	// Self is the record that this node should have.
+	// Self is the record that this node should have, except that Format is the newest one that it reads.
 	Self fsm.Member
 	Raft *consensus.Raft
 	FSM  *fsm.FSM
@@ -159,6 +159,7 @@ func (s *Service) NodeStatus(context.Context, *peerv1.NodeStatusRequest) (*peerv
 		Position: s.FSM.View().Position(),
 		NodeId:   s.Self.ID, ClusterId: s.FSM.View().ClusterID(), Founding: founding, AppliedIndex: s.Raft.AppliedIndex(),
 		Process: s.process, UnfitToLead: unfit, MasterKeys: s.Keyring.IDs(), Replica: s.Self.Replica,
+		NewestFormat: uint32(s.Self.Format),
 	}, nil
 }
 
@@ -289,7 +290,9 @@ func (s *Service) find(idOrName string) (fsm.Member, error) {
 
 // Challenge implements peerv1connect.MembershipServiceHandler.
 func (s *Service) Challenge(context.Context, *peerv1.ChallengeRequest) (*peerv1.ChallengeResponse, error) {
-	return &peerv1.ChallengeResponse{Challenge: s.challenges.new(), MasterKey: s.FSM.View().PrimaryMasterKey()}, nil
+	return &peerv1.ChallengeResponse{
+		Challenge: s.challenges.new(), MasterKey: s.FSM.View().PrimaryMasterKey(), NewestFormat: uint32(s.Self.Format),
+	}, nil
 }
 
 // Join implements peerv1connect.MembershipServiceHandler, on the leader: it admits a node that proves that it holds the keyring, and

@@ -140,7 +140,7 @@ func TestNobodyIsEvictedByWhoeverNamesItsAddress(t *testing.T) {
 				if !reachable {
 					c.Partition(victim)
 				}
-				member := fsm.Member{ID: newcomer.UUID, Name: "n4", RPCAddress: "n4:7400", RaftAddress: record.RaftAddress, Format: fsm.Format}
+				member := fsm.Member{ID: newcomer.UUID, Name: "n4", RPCAddress: "n4:7400", RaftAddress: record.RaftAddress, Format: fsm.NewestFormat}
 				if _, err := c.Leader().Node().Services.Membership.Join(t.Context(), joinRequest(t, c, member)); !isInvalid(err, "member.raftAddress") {
 					t.Errorf("a node that names a voter's address: %v", err)
 				}
@@ -415,40 +415,11 @@ func TestNobodyIsTalkedOutOfItsCluster(t *testing.T) {
 	}
 }
 
-// The log can contain formats of a later version that all members can read, but a newcomer of this version cannot. Such a
-// newcomer is refused, and no member may be recorded with a lower format than the log needs.
-func TestWhoCannotReadTheLogIsNotTakenIn(t *testing.T) {
-	in(t, func(t *testing.T) {
-		c := cluster.New(t, 1, cluster.Options{})
-		newer, _ := c.Leader().View().Member(c.Leader().UUID)
-		newer.Format = fsm.Format + 1
-		if _, err := c.Leader().Node().Services.Membership.Join(t.Context(), joinRequest(t, c, newer)); err != nil {
-			t.Fatal(err)
-		}
-		older := fsm.Member{ID: "older", Name: "older", RPCAddress: "n2:7400", RaftAddress: "n2:7401", Format: fsm.Format}
-		if _, err := c.Leader().Node().Services.Membership.Join(t.Context(), joinRequest(t, c, older)); !isInvalid(err, "member.format") {
-			t.Errorf("a member that reads up to format %d: %v", older.Format, err)
-		}
-		newcomer := c.Add()
-		time.Sleep(time.Minute)
-		if newcomer.View().Founded() || role(t, c, newcomer.UUID) != v1.Member_ABSENT {
-			t.Error("the newcomer was taken in")
-		}
-		if now, _ := c.Leader().View().Member(newer.ID); now != newer {
-			t.Errorf("the member's record has become %+v", now)
-		}
-		older.Format = newer.Format
-		if _, err := c.Leader().Node().Services.Membership.Join(t.Context(), joinRequest(t, c, older)); err != nil {
-			t.Errorf("one that reads the log: %v", err)
-		}
-	})
-}
-
 // A join that the state refuses must not leave an entry that blocks the address.
 func TestARefusedNewcomerLeavesItsAddressFree(t *testing.T) {
 	in(t, func(t *testing.T) {
 		c := cluster.New(t, 3, cluster.Options{})
-		bad := fsm.Member{ID: "ghost", Name: strings.Repeat("x", 300), RPCAddress: "n4:7400", RaftAddress: "n4:7401", Format: fsm.Format}
+		bad := fsm.Member{ID: "ghost", Name: strings.Repeat("x", 300), RPCAddress: "n4:7400", RaftAddress: "n4:7401", Format: fsm.NewestFormat}
 		if _, err := c.Leader().Node().Services.Membership.Join(t.Context(), joinRequest(t, c, bad)); err == nil {
 			t.Error("a record with an endless name was taken")
 		}

@@ -224,6 +224,7 @@ func (w *World) runFaults() {
 	var busy sync.WaitGroup
 	busy.Go(w.inject)
 	until := time.Now().Add(w.plan.Duration)
+	busy.Go(func() { w.upgrade(until) })
 	busy.Go(func() { w.useAPITokens(until) })
 	for _, a := range w.apps {
 		for i := range handlers {

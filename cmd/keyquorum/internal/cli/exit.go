@@ -190,7 +190,7 @@ func unreached(e *rpcclient.Error) string {
 // lookUp returns the command that shows what a call was to change.
 func lookUp(op string) string {
 	switch op {
-	case "Init", "Remove", "SetTime":
+	case "Init", "Remove", "SetTime", "Upgrade":
 		return "\"keyquorum status\""
 	case "RetireMasterKey":
 		return "\"keyquorum keyring\""

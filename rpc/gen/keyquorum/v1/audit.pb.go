@@ -33,7 +33,8 @@ type AuditRecord struct {
 	Position uint64 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`
 	// What happened: KEY_MADE, KEY_ROTATED, KEY_DELETED, SESSION_ENDED, REVOKED, EVERYBODY_REVOKED, TOKEN_ISSUED,
 	// CLUSTER_FOUNDED, SETTINGS_CHANGED, MEMBER_ADDED, MEMBER_CHANGED, MEMBER_REMOVED, API_TOKEN_MADE, API_TOKEN_REVOKED,
-	// API_TOKEN_FORGOTTEN, MASTER_KEY_USED, MASTER_KEY_RETIRED, KEY_REWRAPPED, TIME_SET. Later versions may have more.
+	// API_TOKEN_FORGOTTEN, MASTER_KEY_USED, MASTER_KEY_RETIRED, KEY_REWRAPPED, TIME_SET, CLUSTER_UPGRADED.
+	// Later versions may have more.
 	Kind string `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The user. In records about a member, its node id; in the record of the founding, the cluster's id.
 	Subject string `protobuf:"bytes,5,opt,name=subject,proto3" json:"subject,omitempty"`

@@ -369,7 +369,12 @@ type StatusResponse struct {
 	// The setting wanted-voters.
 	WantedVoters uint32 `protobuf:"varint,26,opt,name=wanted_voters,json=wantedVoters,proto3" json:"wanted_voters,omitempty"`
 	// The node is receiving a snapshot, or is too far behind the leader to verify. warnings has its progress.
-	CatchingUp    bool `protobuf:"varint,40,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	CatchingUp bool `protobuf:"varint,40,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	// The cluster's format, and the newest one that the node reads. For both, 0 means 1.
+	Format       uint32 `protobuf:"varint,50,opt,name=format,proto3" json:"format,omitempty"`
+	NewestFormat uint32 `protobuf:"varint,51,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	// The next step of a rolling upgrade; empty if none is in progress.
+	UpgradeAdvice string `protobuf:"bytes,52,opt,name=upgrade_advice,json=upgradeAdvice,proto3" json:"upgrade_advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -579,6 +584,27 @@ func (x *StatusResponse) GetCatchingUp() bool {
 	return false
 }
 
+func (x *StatusResponse) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetNewestFormat() uint32 {
+	if x != nil {
+		return x.NewestFormat
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetUpgradeAdvice() string {
+	if x != nil {
+		return x.UpgradeAdvice
+	}
+	return ""
+}
+
 // LeaseHolder is a client or gateway that may verify tokens from its cache.
 type LeaseHolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -778,7 +804,8 @@ type Member struct {
 	RpcAddress  string                 `protobuf:"bytes,4,opt,name=rpc_address,json=rpcAddress,proto3" json:"rpc_address,omitempty"`
 	RaftAddress string                 `protobuf:"bytes,5,opt,name=raft_address,json=raftAddress,proto3" json:"raft_address,omitempty"`
 	Version     string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	// Highest format of log entries that the member can read.
+	// The cluster's format, which the member reads. StatusResponse.newest_format says whether it reads newer ones.
+	// In a request to join, the newest format that both sender and receiver read.
 	Format uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`
 	// The member never becomes a voter.
 	Replica bool        `protobuf:"varint,8,opt,name=replica,proto3" json:"replica,omitempty"`
@@ -1910,7 +1937,7 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12'\n" +
 	"\x0falready_founded\x18\x02 \x01(\bR\x0ealreadyFounded\"\x0f\n" +
-	"\rStatusRequest\"\xb8\a\n" +
+	"\rStatusRequest\"\x9c\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12(\n" +
@@ -1940,7 +1967,10 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\x13lease_holders_total\x18\x19 \x01(\rR\x11leaseHoldersTotal\x12#\n" +
 	"\rwanted_voters\x18\x1a \x01(\rR\fwantedVoters\x12\x1f\n" +
 	"\vcatching_up\x18( \x01(\bR\n" +
-	"catchingUp\"\x80\x01\n" +
+	"catchingUp\x12\x16\n" +
+	"\x06format\x182 \x01(\rR\x06format\x12#\n" +
+	"\rnewest_format\x183 \x01(\rR\fnewestFormat\x12%\n" +
+	"\x0eupgrade_advice\x184 \x01(\tR\rupgradeAdvice\"\x80\x01\n" +
 	"\vLeaseHolder\x12\x1e\n" +
 	"\n" +
 	"credential\x18\x01 \x01(\tR\n" +

@@ -190,8 +190,10 @@ type NodeStatusResponse struct {
 	Replica bool `protobuf:"varint,31,opt,name=replica,proto3" json:"replica,omitempty"`
 	// The node's free disk space is below its reserve.
 	BelowDiskReserve bool `protobuf:"varint,40,opt,name=below_disk_reserve,json=belowDiskReserve,proto3" json:"below_disk_reserve,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The newest format that the node reads; 0 means 1.
+	NewestFormat  uint32 `protobuf:"varint,50,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -292,6 +294,13 @@ func (x *NodeStatusResponse) GetBelowDiskReserve() bool {
 		return x.BelowDiskReserve
 	}
 	return false
+}
+
+func (x *NodeStatusResponse) GetNewestFormat() uint32 {
+	if x != nil {
+		return x.NewestFormat
+	}
+	return 0
 }
 
 type TickRequest struct {
@@ -669,7 +678,9 @@ type ChallengeResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Challenge []byte                 `protobuf:"bytes,1,opt,name=challenge,proto3" json:"challenge,omitempty"`
 	// The primary master key, to be used for the proof; 0 if the asked node is in no cluster.
-	MasterKey     uint32 `protobuf:"varint,30,opt,name=master_key,json=masterKey,proto3" json:"master_key,omitempty"`
+	MasterKey uint32 `protobuf:"varint,30,opt,name=master_key,json=masterKey,proto3" json:"master_key,omitempty"`
+	// The newest format that the node reads; 0 means 1.
+	NewestFormat  uint32 `protobuf:"varint,50,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -714,6 +725,13 @@ func (x *ChallengeResponse) GetChallenge() []byte {
 func (x *ChallengeResponse) GetMasterKey() uint32 {
 	if x != nil {
 		return x.MasterKey
+	}
+	return 0
+}
+
+func (x *ChallengeResponse) GetNewestFormat() uint32 {
+	if x != nil {
+		return x.NewestFormat
 	}
 	return 0
 }
@@ -1007,7 +1025,7 @@ const file_keyquorum_peer_v1_peer_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"carried_ns\x18\x03 \x01(\x03R\tcarriedNs\"\x13\n" +
-	"\x11NodeStatusRequest\"\xd0\x02\n" +
+	"\x11NodeStatusRequest\"\xf5\x02\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -1020,7 +1038,8 @@ const file_keyquorum_peer_v1_peer_proto_rawDesc = "" +
 	"\vmaster_keys\x18\x1e \x03(\rR\n" +
 	"masterKeys\x12\x18\n" +
 	"\areplica\x18\x1f \x01(\bR\areplica\x12,\n" +
-	"\x12below_disk_reserve\x18( \x01(\bR\x10belowDiskReserve\"X\n" +
+	"\x12below_disk_reserve\x18( \x01(\bR\x10belowDiskReserve\x12#\n" +
+	"\rnewest_format\x182 \x01(\rR\fnewestFormat\"X\n" +
 	"\vTickRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06waited\x18\x02 \x01(\bR\x06waited\x12\x18\n" +
@@ -1043,11 +1062,12 @@ const file_keyquorum_peer_v1_peer_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x18\n" +
 	"\aholders\x18\x03 \x03(\tR\aholders\"\x12\n" +
-	"\x10ChallengeRequest\"P\n" +
+	"\x10ChallengeRequest\"u\n" +
 	"\x11ChallengeResponse\x12\x1c\n" +
 	"\tchallenge\x18\x01 \x01(\fR\tchallenge\x12\x1d\n" +
 	"\n" +
-	"master_key\x18\x1e \x01(\rR\tmasterKey\"\xcd\x01\n" +
+	"master_key\x18\x1e \x01(\rR\tmasterKey\x12#\n" +
+	"\rnewest_format\x182 \x01(\rR\fnewestFormat\"\xcd\x01\n" +
 	"\vJoinRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12,\n" +
