@@ -12,6 +12,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/backup"
 	"github.com/keyquorum/keyquorum/internal/datadir"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -30,7 +31,8 @@ func TestBackupOfAKilledFollower(t *testing.T) {
 			}
 			c.Found()
 			start, follower := time.Now(), c.Followers()[0]
-			confirmed := logOutAroundAKill(t, c.Leader(), follower)
+			api := c.ClientOf([]string{c.Leader().Addr()}, rpcclient.InOrder(), rpcclient.WithTimeout(e2e.Timeout))
+			confirmed := logOutAroundAKill(t, api, follower)
 			b := backUpStopped(t, c, follower)
 			if b.CompleteBefore.Before(start) || b.State.SessionCount() == 0 {
 				t.Errorf("%d sessions, complete before %v; began at %v", b.State.SessionCount(), b.CompleteBefore, start)
@@ -53,11 +55,11 @@ func TestBackupOfAKilledFollower(t *testing.T) {
 }
 
 // logOutAroundAKill logs users in and then out, the last one after the kill. It returns when each was confirmed.
-func logOutAroundAKill(t *testing.T, leader, victim *e2e.Node) map[string]time.Time {
+func logOutAroundAKill(t *testing.T, api *rpcclient.Client, victim *e2e.Node) map[string]time.Time {
 	t.Helper()
 	const users = 40
 	for i := range users {
-		if _, err := leader.API().Issue(t.Context(), &v1.IssueRequest{User: fmt.Sprint(i)}); err != nil {
+		if _, err := api.Issue(t.Context(), &v1.IssueRequest{User: fmt.Sprint(i)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -66,7 +68,7 @@ func logOutAroundAKill(t *testing.T, leader, victim *e2e.Node) map[string]time.T
 		if <-pace; i == users-1 {
 			victim.Kill()
 		}
-		if _, err := leader.API().Revoke(t.Context(), &v1.RevokeRequest{User: fmt.Sprint(i)}); err != nil {
+		if _, err := api.Revoke(t.Context(), &v1.RevokeRequest{User: fmt.Sprint(i)}); err != nil {
 			t.Fatal(err)
 		}
 		confirmed[fmt.Sprint(i)] = time.Now()

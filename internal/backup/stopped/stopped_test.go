@@ -222,15 +222,22 @@ func TestWhatIsKnownToBeCommitted(t *testing.T) {
 		want uint64
 		then func(*node)
 	}{
-		"all but two entries":   {3, func(*node) {}},
-		"the saved index":       {5, func(n *node) { n.commit(); check(n.store.SaveCommitIndex(1)); n.log() }},
-		"an outdated index":     {6, func(n *node) { n.commit(); n.log(); n.log(); n.log() }},
-		"not across terms":      {3, func(n *node) { n.term++; n.log(); n.log() }},
-		"the only voter":        {7, func(n *node) { n.voters(n.dir.ID()); n.log() }},
-		"another is the voter":  {3, func(n *node) { n.voters("b") }},
-		"a snapshot":            {5, func(n *node) { n.snapshot(); n.log(); check(n.store.DeleteRange(1, 5)) }},
-		"a log that it refutes": {5, func(n *node) { n.term++; n.snapshot(); n.term--; n.log(); n.log(); n.log() }},
-		"a damaged snapshot":    {5, func(n *node) { n.commit(); check(os.Truncate(n.snapshot(), 200)) }},
+		"all but two entries":  {3, func(*node) {}},
+		"the saved index":      {5, func(n *node) { n.commit(); check(n.store.SaveCommitIndex(1)); n.log() }},
+		"an outdated index":    {6, func(n *node) { n.commit(); n.log(); n.log(); n.log() }},
+		"not across terms":     {3, func(n *node) { n.term++; n.log(); n.log() }},
+		"the only voter":       {7, func(n *node) { n.voters(n.dir.ID()); n.log() }},
+		"another is the voter": {3, func(n *node) { n.voters("b") }},
+		"a snapshot":           {5, func(n *node) { n.snapshot(); n.log(); check(n.store.DeleteRange(1, 5)) }},
+		"a log that it refutes": {5, func(n *node) {
+			n.term++
+			n.snapshot()
+			n.term--
+			n.log()
+			n.log()
+			n.log()
+		}},
+		"a damaged snapshot": {5, func(n *node) { n.commit(); check(os.Truncate(n.snapshot(), 200)) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t)
