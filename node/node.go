@@ -25,6 +25,7 @@ import (
 	"github.com/keyquorum/keyquorum/node/divergence"
 	"github.com/keyquorum/keyquorum/node/freshness"
 	"github.com/keyquorum/keyquorum/node/internal/backups"
+	"github.com/keyquorum/keyquorum/node/internal/recovery"
 	"github.com/keyquorum/keyquorum/node/internal/space"
 	"github.com/keyquorum/keyquorum/node/keyring"
 	"github.com/keyquorum/keyquorum/node/keys"
@@ -61,6 +62,7 @@ type Node struct {
 	access     *access.Service
 	watcher    *keyring.Watcher
 	members    *members.Service
+	recovery   *recovery.Service
 	placement  *placement.Placement
 	reach      *reach.Reach
 	freshness  *freshness.Freshness
@@ -173,8 +175,10 @@ func (n *Node) build() {
 		},
 		Raft: n.raft, FSM: n.fsm, Peers: n.peers, Discovery: n.cfg.Discovery, Keyring: ring, Timing: n.cfg.Timing, Leader: leader,
 		Propose: n.propose, Leading: n.leading.Load, Fresh: n.fresh, Unfit: func() error { return cmp.Or(n.unfitToLead(), n.reach.CheckOutbound()) },
-		Measure: n.clock.MeasureNow, Mono: n.cfg.Mono, Origin: n.origin(), Logger: n.log,
+		Logs: n.cfg.Logs, Measure: n.clock.MeasureNow, Mono: n.cfg.Mono, Origin: n.origin(), Logger: n.log,
 	})
+	n.recovery = recovery.New(n.members, n.cfg.Stable, n.cfg.Wall)
+	n.Services.Recovery = n.recovery
 	n.placement = placement.New(placement.Config{
 		Self: n.cfg.ID, View: n.fsm.View, Voters: n.raft.Voters, Leads: n.raft.Leads, Led: func() bool { return n.raft.LeaderID() != "" },
 		Unfit: n.unfitToLead, Limited: n.reach.CheckOutbound, SetUnfit: n.raft.Transport.SetUnfit, Leaderless: 3 * n.cfg.Timing.Heartbeat,
@@ -250,7 +254,7 @@ func (n *Node) buildServers() {
 		cfg.Bearer = n.access.Bearer
 	}
 	bounds := rpc.ServerConfig{Logger: n.log, MaxConns: n.cfg.MaxConns, Refused: n.cfg.Refused}
-	n.server = rpc.NewServer(rpc.NewHandler(cfg), bounds)
+	n.server = rpc.NewServer(recovery.Announce(n.fsm, rpc.NewHandler(cfg)), bounds)
 	if n.cfg.Certs != nil {
 		n.server.TLSConfig = n.cfg.Certs.Server(certs.Anyone)
 	}

@@ -67,6 +67,8 @@ func (n *Node) startTasks(start func(what string, run func(context.Context) erro
 	start("placement", n.placement.Run)
 	start("timing", n.timing.Run)
 	start("membership", n.members.KeepMember)
+	start("membership", n.members.WatchForSuccessor)
+	start("recovery", n.recovery.Run)
 	start("voters", n.members.AwaitVoters)
 	start("keyring", n.checkKeyring)
 	start("keyring's provider", n.watcher.Run)

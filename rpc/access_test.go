@@ -48,6 +48,7 @@ var whoMay = map[string]string{
 	"keyquorum.v1.ClusterService/Remove":             "operator",
 	"keyquorum.v1.ClusterService/TransferLeadership": "operator",
 	"keyquorum.v1.UpgradeService/Upgrade":            "operator",
+	"keyquorum.v1.RecoveryService/Recover":           "operator node",
 	"keyquorum.v1.ClusterService/SetTime":            "operator",
 	"keyquorum.v1.SettingsService/GetSettings":       "operator",
 	"keyquorum.v1.SettingsService/UpdateSettings":    "operator",

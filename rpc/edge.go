@@ -22,6 +22,8 @@ const (
 	maxBatchBody = maxBatch*(maxToken+64) + maxBody
 	// Requests of other nodes. A forwarded request that came as JSON can be longer in protobuf's encoding.
 	maxPeerBody = 2 * maxBody
+	// 1 MiB of a backup, in JSON.
+	maxRecoverBody = 4<<20/3 + maxBody
 )
 
 // edge is the first handler of a request. It gives the request an id, authorizes the caller, applies the limits, and reads the
@@ -60,6 +62,9 @@ func newEdge(next http.Handler, log *slog.Logger, m *metrics, l Limits, who acce
 		}
 		if path == keyquorumv1connect.TokenServiceVerifyBatchProcedure {
 			r.maxBody = maxBatchBody
+		}
+		if path == keyquorumv1connect.RecoveryServiceRecoverProcedure {
+			r.maxBody = maxRecoverBody
 		}
 		if p.class == bulk || p.class == sessions {
 			r.workers = few

@@ -49,7 +49,7 @@ func (n *fakeNode) config() rpc.Config {
 	return rpc.Config{
 		Services: rpc.Services{
 			Tokens: n, Sessions: n, Leases: n, Cluster: n, Settings: n, Keyring: n, Access: n, Backup: n, Audit: audit, Clock: n, Freshness: n, Membership: n, PeerAudit: n,
-			Upgrade: n,
+			Upgrade: n, Recovery: n,
 		},
 		Name: "n1", Ready: func() error { return n.ready }, Live: func() error { return n.live }, MayBeMember: n.mayBeMember,
 		Registry: prometheus.NewRegistry(),
@@ -162,6 +162,10 @@ func (n *fakeNode) Remove(ctx context.Context, req *v1.RemoveRequest) (*v1.Remov
 
 func (n *fakeNode) Upgrade(ctx context.Context, req *v1.UpgradeRequest) (*v1.UpgradeResponse, error) {
 	return answer(ctx, n, req, &v1.UpgradeResponse{})
+}
+
+func (n *fakeNode) Recover(ctx context.Context, req *v1.RecoverRequest) (*v1.RecoverResponse, error) {
+	return answer(ctx, n, req, &v1.RecoverResponse{})
 }
 
 func (n *fakeNode) SetTime(ctx context.Context, req *v1.SetTimeRequest) (*v1.SetTimeResponse, error) {

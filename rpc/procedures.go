@@ -61,7 +61,8 @@ var procedures = map[string]procedure{
 	keyquorumv1connect.ClusterServiceTransferLeadershipProcedure: {writes, operator, noLimits, checked(checkTransfer)},
 	keyquorumv1connect.ClusterServiceSetTimeProcedure:            {writes, operator, noLimits, nil},
 
-	keyquorumv1connect.UpgradeServiceUpgradeProcedure: {writes, operator, noLimits, nil},
+	keyquorumv1connect.UpgradeServiceUpgradeProcedure:  {writes, operator, noLimits, nil},
+	keyquorumv1connect.RecoveryServiceRecoverProcedure: {bulk, founder, noLimits, nil},
 
 	keyquorumv1connect.SettingsServiceGetSettingsProcedure:    {reads, operator, noLimits, nil},
 	keyquorumv1connect.SettingsServiceUpdateSettingsProcedure: {writes, operator, noLimits, checked(checkUpdateSettings)},
@@ -97,6 +98,7 @@ func checked[Req any](check func(Req) error) func(any) error {
 var methods = func() map[string]protoreflect.MethodDescriptor {
 	all := make(map[string]protoreflect.MethodDescriptor)
 	for _, file := range []protoreflect.FileDescriptor{
+		v1.File_keyquorum_v1_recovery_proto,
 		v1.File_keyquorum_v1_backup_proto,
 		v1.File_keyquorum_v1_token_proto, v1.File_keyquorum_v1_session_proto, v1.File_keyquorum_v1_lease_proto, v1.File_keyquorum_v1_cluster_proto,
 		v1.File_keyquorum_v1_upgrade_proto,

@@ -20,6 +20,7 @@ type Services struct {
 	Sessions keyquorumv1connect.SessionServiceHandler
 	Leases   keyquorumv1connect.LeaseServiceHandler
 	Cluster  keyquorumv1connect.ClusterServiceHandler
+	Recovery keyquorumv1connect.RecoveryServiceHandler // optional
 	Settings keyquorumv1connect.SettingsServiceHandler
 	Keyring  keyquorumv1connect.KeyringServiceHandler
 	Access   keyquorumv1connect.AccessServiceHandler
@@ -41,6 +42,9 @@ func (s Services) mount(mux *http.ServeMux, opts connect.HandlerOption) {
 	mux.Handle(keyquorumv1connect.NewSessionServiceHandler(s.Sessions, opts))
 	mux.Handle(keyquorumv1connect.NewLeaseServiceHandler(s.Leases, opts))
 	mux.Handle(keyquorumv1connect.NewClusterServiceHandler(s.Cluster, opts))
+	if s.Recovery != nil {
+		mux.Handle(keyquorumv1connect.NewRecoveryServiceHandler(s.Recovery, opts))
+	}
 	mux.Handle(keyquorumv1connect.NewSettingsServiceHandler(s.Settings, opts))
 	mux.Handle(keyquorumv1connect.NewKeyringServiceHandler(s.Keyring, opts))
 	mux.Handle(keyquorumv1connect.NewAccessServiceHandler(s.Access, opts))

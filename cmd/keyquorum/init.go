@@ -8,14 +8,25 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 type initCommand struct {
 	Wait time.Duration `percall:"" min:"0s" placeholder:"30s" help:"Wait up to this long until the nodes have started, joined, and vote. Until then, the cluster is lost if its first node is lost."`
 
+	recoveryFlags
 	settingsArgs
 	cli.Cluster
+}
+
+// Check is part of cli.Checker.
+func (c *initCommand) Check() []string {
+	faults := append(c.settingsArgs.Check(), c.check()...)
+	if c.From != "" && len(c.Settings) > 0 {
+		faults = append(faults, `--from: restores the backup's settings: change them afterwards with "keyquorum settings"`)
+	}
+	return faults
 }
 
 func (c *initCommand) Run(ctx context.Context, s *cli.Session) error {
@@ -25,23 +36,14 @@ func (c *initCommand) Run(ctx context.Context, s *cli.Session) error {
 		return err
 	}
 	defer first.Close()
+	if c.From != "" {
+		err = c.recoverAt(ctx, s, first, c.Wait)
+	}
 	waiting, stop := context.WithTimeout(ctx, c.Wait)
 	defer stop()
-	var res *v1.InitResponse
-	err = persist(waiting, func() (err error) {
-		res, err = first.Init(ctx, &v1.InitRequest{Settings: &c.given})
-		return err
-	})
-	if res.GetAlreadyFounded() && len(c.Settings) > 0 {
-		s.Warnf(`%s: has no effect on an existing cluster: see "keyquorum settings"`, strings.Join(c.Settings, " "))
+	if c.From == "" {
+		err = c.found(ctx, waiting, s, first)
 	}
-	err = s.Answer(res, err, func(out *cli.Printer) {
-		if res.GetAlreadyFounded() {
-			out.Printf("The node is in cluster %s already.\n", res.GetClusterId())
-		} else {
-			out.Printf("Founded cluster %s.\n", res.GetClusterId())
-		}
-	})
 	if err != nil || c.Wait == 0 {
 		return err
 	}
@@ -58,6 +60,25 @@ func (c *initCommand) Run(ctx context.Context, s *cli.Session) error {
 		printProblems(s.Out, rows)
 	}
 	return err
+}
+
+// found founds an empty cluster, and prints the result.
+func (c *initCommand) found(ctx, waiting context.Context, s *cli.Session, first *rpcclient.Client) error {
+	var res *v1.InitResponse
+	err := persist(waiting, func() (err error) {
+		res, err = first.Init(ctx, &v1.InitRequest{Settings: &c.given})
+		return err
+	})
+	if res.GetAlreadyFounded() && len(c.Settings) > 0 {
+		s.Warnf(`%s: has no effect on an existing cluster: see "keyquorum settings"`, strings.Join(c.Settings, " "))
+	}
+	return s.Answer(res, err, func(out *cli.Printer) {
+		if res.GetAlreadyFounded() {
+			out.Printf("The node is in cluster %s already.\n", res.GetClusterId())
+		} else {
+			out.Printf("Founded cluster %s.\n", res.GetClusterId())
+		}
+	})
 }
 
 var errNotReady = errors.New("not ready yet")

@@ -39,7 +39,8 @@ type Client struct {
 	leader atomic.Pointer[node]
 	// followed is the node that answered the last Follow; nil if there is none. Verifications prefer it: only its verdicts can be kept.
 	followed atomic.Pointer[node]
-	// clusterID is the ID in the first answer that was used; nil before. Nodes with another ID are ignored.
+	// clusterID is the ID in the first answer that was used, or that of its successor; nil before. Nodes with
+	// another ID are avoided.
 	clusterID atomic.Pointer[string]
 	budget    budget
 	lanes     [kindCount]*lane
@@ -72,6 +73,9 @@ func New(addrs []string, opts ...Option) (*Client, error) {
 	}
 	c := &Client{config: cfg, token: token, lanes: newLanes(), urgent: make(chan struct{}, 1)}
 	c.http, c.closeIdle = cfg.httpClient(source, token)
+	if !cfg.inOrder {
+		c.http.Transport = &succession{next: c.http.Transport, client: c}
+	}
 	c.options = []connect.ClientOption{
 		connect.WithInterceptors(cfg.interceptors...),
 		connect.WithReadMaxBytes(maxAnswerBytes),

@@ -19,6 +19,7 @@ type node struct {
 	keyquorumv1connect.BackupServiceClient
 	keyquorumv1connect.ClusterServiceClient
 	keyquorumv1connect.UpgradeServiceClient
+	keyquorumv1connect.RecoveryServiceClient
 	keyquorumv1connect.SettingsServiceClient
 	keyquorumv1connect.KeyringServiceClient
 	keyquorumv1connect.AccessServiceClient
@@ -39,6 +40,7 @@ func (c *Client) newNode(address string) *node {
 		BackupServiceClient:   keyquorumv1connect.NewBackupServiceClient(c.http, address, c.options...),
 		ClusterServiceClient:  keyquorumv1connect.NewClusterServiceClient(c.http, address, c.options...),
 		UpgradeServiceClient:  keyquorumv1connect.NewUpgradeServiceClient(c.http, address, c.options...),
+		RecoveryServiceClient: keyquorumv1connect.NewRecoveryServiceClient(c.http, address, c.options...),
 		SettingsServiceClient: keyquorumv1connect.NewSettingsServiceClient(c.http, address, c.options...),
 		KeyringServiceClient:  keyquorumv1connect.NewKeyringServiceClient(c.http, address, c.options...),
 		AccessServiceClient:   keyquorumv1connect.NewAccessServiceClient(c.http, address, c.options...),

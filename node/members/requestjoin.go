@@ -21,7 +21,7 @@ func (s *Service) KeepMember(ctx context.Context) error {
 		Refused: func(err error) { s.refused.Store(&err) },
 	})
 	err := joiner.Run(ctx)
-	if errors.Is(err, fault.ErrRemoved) {
+	if errors.Is(err, fault.ErrRemoved) && !isSuperseded(err) {
 		s.removed.Store(true)
 		s.Logger.Error("this node no longer serves", "error", err)
 		return nil
@@ -64,7 +64,7 @@ func (s *Service) joinAt(ctx context.Context, address string) error {
 	nonce := make([]byte, 16)
 	_, _ = rand.Read(nonce) // never fails: crypto/rand
 	res, err := at.Join(ctx, &peerv1.JoinRequest{
-		ClusterId: s.FSM.View().ClusterID(), Member: rpc.MemberMessage(self),
+		ClusterId: s.clusterID(), Member: rpc.MemberMessage(self),
 		Challenge: challenge, KeyringProof: proof, Nonce: nonce, Process: s.process,
 	})
 	switch {
@@ -94,6 +94,8 @@ func (s *Service) admitted(address string, res *peerv1.JoinResponse, nonce []byt
 		return fmt.Errorf("%w, says the node at %s", fault.ErrKeyring, address)
 	case err != nil:
 		return err
+	case res.GetRemoved() && res.GetSuperseded():
+		return &supersededError{s.clusterID(), res.GetClusterId(), address}
 	case res.GetRemoved():
 		return fault.ErrRemoved
 	case res.GetDuplicate():

@@ -55,6 +55,8 @@ type ServiceConfig struct {
 	Self fsm.Member
 	Raft *consensus.Raft
 	FSM  *fsm.FSM
+	// Logs is Raft's log. It shows a restarted node which cluster it is from, and can be nil.
+	Logs raft.LogStore
 	// Peers reaches other nodes, and Discovery finds them; nil for none.
 	Peers     *peers.Peers
 	Discovery Discovery
@@ -86,6 +88,8 @@ type Service struct {
 	challenges *challenges
 	// process is a random id that distinguishes this process from one on a copy of its data directory.
 	process []byte
+	// loggedCluster is the cluster whose founding was in the log at the start.
+	loggedCluster string
 	// clusterLock is held while this node founds or joins a cluster.
 	clusterLock *semaphore.Weighted
 	// founding is set while this node is about to found a cluster.
@@ -104,6 +108,7 @@ var _ peerv1connect.MembershipServiceHandler = (*Service)(nil)
 func NewService(cfg ServiceConfig) *Service {
 	s := &Service{ServiceConfig: cfg, challenges: newChallenges(cfg.Mono), process: make([]byte, 16), clusterLock: semaphore.NewWeighted(1)}
 	_, _ = rand.Read(s.process) // never fails: crypto/rand
+	s.loggedCluster = foundedIn(cfg.Logs)
 	s.manager = NewManager(Config{
 		Self: raft.ServerID(cfg.Self.ID), Raft: cfg.Raft, View: cfg.FSM.View, Propose: cfg.Propose, Await: cfg.Raft.Await,
 		Status: cfg.Peers.Status, Seen: cfg.Discovery.RaftAddress, Origin: cfg.Origin, Stable: cfg.Timing.Stable, Logger: cfg.Logger,
@@ -157,7 +162,7 @@ func (s *Service) NodeStatus(context.Context, *peerv1.NodeStatusRequest) (*peerv
 	}
 	return &peerv1.NodeStatusResponse{
 		Position: s.FSM.View().Position(),
-		NodeId:   s.Self.ID, ClusterId: s.FSM.View().ClusterID(), Founding: founding, AppliedIndex: s.Raft.AppliedIndex(),
+		NodeId:   s.Self.ID, ClusterId: s.clusterID(), Founding: founding, AppliedIndex: s.Raft.AppliedIndex(),
 		Process: s.process, UnfitToLead: unfit, MasterKeys: s.Keyring.IDs(), Replica: s.Self.Replica,
 		NewestFormat: uint32(s.Self.Format),
 	}, nil
@@ -305,6 +310,9 @@ func (s *Service) Join(ctx context.Context, req *peerv1.JoinRequest) (*peerv1.Jo
 	err := s.Keyring.CheckProof(proofJoin, joinText(member, req.GetChallenge()), req.GetKeyringProof())
 	if errors.Is(err, fault.ErrKeyring) {
 		return &peerv1.JoinResponse{OtherKeyring: true}, nil
+	}
+	if err == nil && slices.Contains(s.FSM.View().Predecessors(), req.GetClusterId()) {
+		return s.refusePredecessor(req)
 	}
 	if err := cmp.Or(err, s.leads()); err != nil {
 		return nil, err

@@ -837,7 +837,9 @@ type JoinResponse struct {
 	// yet acts on it.
 	OtherKeyring bool `protobuf:"varint,4,opt,name=other_keyring,json=otherKeyring,proto3" json:"other_keyring,omitempty"`
 	// Another process runs under the sender's id, at the address in the record.
-	Duplicate     bool `protobuf:"varint,5,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Duplicate bool `protobuf:"varint,5,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// With removed: the receiver's cluster was recovered from the sender's.
+	Superseded    bool `protobuf:"varint,20,opt,name=superseded,proto3" json:"superseded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -903,6 +905,13 @@ func (x *JoinResponse) GetOtherKeyring() bool {
 func (x *JoinResponse) GetDuplicate() bool {
 	if x != nil {
 		return x.Duplicate
+	}
+	return false
+}
+
+func (x *JoinResponse) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
 	}
 	return false
 }
@@ -1075,14 +1084,17 @@ const file_keyquorum_peer_v1_peer_proto_rawDesc = "" +
 	"\rkeyring_proof\x18\x03 \x01(\fR\fkeyringProof\x12\x1c\n" +
 	"\tchallenge\x18\x04 \x01(\fR\tchallenge\x12\x14\n" +
 	"\x05nonce\x18\x05 \x01(\fR\x05nonce\x12\x18\n" +
-	"\aprocess\x18\x06 \x01(\fR\aprocess\"\xaf\x01\n" +
+	"\aprocess\x18\x06 \x01(\fR\aprocess\"\xcf\x01\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
 	"\rkeyring_proof\x18\x02 \x01(\fR\fkeyringProof\x12\x18\n" +
 	"\aremoved\x18\x03 \x01(\bR\aremoved\x12#\n" +
 	"\rother_keyring\x18\x04 \x01(\bR\fotherKeyring\x12\x1c\n" +
-	"\tduplicate\x18\x05 \x01(\bR\tduplicate\"B\n" +
+	"\tduplicate\x18\x05 \x01(\bR\tduplicate\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\x14 \x01(\bR\n" +
+	"superseded\"B\n" +
 	"\x13AuditRecordsRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"p\n" +
