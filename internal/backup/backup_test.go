@@ -179,7 +179,8 @@ func TestMasterKeys(t *testing.T) {
 		t.Errorf("the dropped key is not named: %v", err)
 	}
 
-	rotating := example(first, 1, fsm.UseMasterKey{ID: second.Primary(), KeyringCheck: must(second.Prove("cluster", "c1"))})
+	use := fsm.UseMasterKey{ID: second.Primary(), KeyringCheck: must(second.Prove("cluster", "c1"))}
+	rotating := example(first, 1, use)
 	refused(t, "a session under the dropped key", written(rotating, both), second, fault.ErrKeyring)
 	if err := Write(io.Discard, rotating, second); !errors.Is(err, fault.ErrKeyring) {
 		t.Errorf("wrote sessions that the keyring cannot open: %v", err)

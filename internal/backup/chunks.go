@@ -19,7 +19,7 @@ import (
 //
 //	length | data | proof | CRC-32 of data and proof
 //
-// A proof authenticates the SHA-256 of everything before it, so chunks cannot be dropped, moved or mixed between files.
+// A proof covers the SHA-256 of everything before it, so chunks cannot be dropped, moved or mixed between files.
 // The CRC tells damage from a wrong keyring. Format and lengths are followed by their complements, which tell damage
 // from a newer format or a truncated file.
 const (

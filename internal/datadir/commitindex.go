@@ -6,7 +6,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// commitIndexKey is a key of the stable record. Versions that do not know it keep it, and an outdated value stays true.
+// commitIndexKey is a key of the stable record. Versions that do not know it keep it, and an old value stays true.
 const commitIndexKey = "KeyquorumCommitIndex"
 
 // SaveCommitIndex records that the log is committed up to index, unless a higher index is recorded. Only backups use

@@ -14,7 +14,7 @@ import (
 
 var errReadOnly = errors.New("the data directory is open for reading only")
 
-// ReadOnly is the data directory of a stopped node. It is checked as at a start and locked, but never written to, so it
+// ReadOnly is the data directory of a stopped node. It is checked as at a start and locked, but never changed, so it
 // can be on a read-only file system.
 type ReadOnly struct {
 	dir   Dir

@@ -1,6 +1,6 @@
 // Package stopped makes a backup from the data directory of a stopped node, without changing the directory.
 //
-// A node alone cannot know whether the end of its log was committed. So the backup has the state at the last entry that
+// A node cannot know whether the end of its log was committed. So the backup has the state at the last entry that
 // is known to be committed, less whatever the later entries revoke.
 package stopped
 

@@ -173,7 +173,7 @@ func TestOnlyRevocationsCountBeyondTheCommitIndex(t *testing.T) {
 		tail func(*node)
 	}{
 		"no revocation": {everything, func(n *node) { n.log(n.issue("eve", ""), n.rotate("ada"), apiToken("x"), strict) }},
-		"unknown key":   {everything, func(n *node) { n.log(fsm.Revoke{User: "ada", Key: fsm.KeyID{Revision: 1, Random: 1}}) }},
+		"unknown key":   {everything, func(n *node) { n.log(fsm.Revoke{User: "ada", Key: fsm.KeyID{Revision: 1}}) }},
 		"session":       {"ada1 bob3 bob4 child root", func(n *node) { n.log(fsm.Revoke{User: "ada", Session: "tv"}) }},
 		"user, back in": {"bob3 bob4 child root", func(n *node) { n.log(fsm.Revoke{User: "ada"}, n.issue("ada", "")) }},
 		"everybody":     {"child root", func(n *node) { n.log(fsm.RevokeEverybody{}) }},

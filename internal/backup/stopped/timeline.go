@@ -48,7 +48,7 @@ func (t *timeline) committed(s stamp) {
 // uncertain notes a later entry. It may be from a deposed leader that missed revocations, so it only sets a limit.
 func (t *timeline) uncertain(s stamp) { t.limit = earlier(earlier(t.limit, s.cluster), s.leader) }
 
-// completeBefore returns the result; zero if there is none. If the clocks were ahead at the last committed entry, it is
+// completeBefore returns the result; zero if unknown. If the clocks were ahead at the last committed entry, it is
 // the time before they jumped. The limit would not do: the node may have been cut off long before it.
 func (t *timeline) completeBefore() time.Time {
 	switch ahead := t.complete.Sub(t.limit); {
