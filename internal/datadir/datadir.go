@@ -23,6 +23,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -63,6 +64,7 @@ type Dir struct {
 	path   string
 	lock   *os.File
 	log    *slog.Logger
+	idMu   sync.Mutex // serializes changes of id while the node runs
 	id     identity
 	closed bool
 }
@@ -153,7 +155,7 @@ func (d *Dir) found() error {
 	if err != nil {
 		return err
 	}
-	return d.save(identity{Format: Format, ID: id.String(), Created: time.Now().UTC().Truncate(time.Second)})
+	return d.save(identity{Format: 1, ID: id.String(), Created: time.Now().UTC().Truncate(time.Second)})
 }
 
 // checkStore checks that a member that has had a store still has it.

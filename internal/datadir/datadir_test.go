@@ -116,10 +116,10 @@ func TestRefusedDirectories(t *testing.T) {
 		"newer format": {
 			spoil: func(t *testing.T, path string) {
 				must(t, os.Remove(filepath.Join(path, "lock")))
-				write(t, filepath.Join(path, "node.json"), `{"format": 2, "other": true}`)
+				write(t, filepath.Join(path, "node.json"), `{"format": 99, "other": true}`)
 			},
 			want:  datadir.ErrFormat,
-			words: []string{"2", "later one"},
+			words: []string{"99", "later one"},
 		},
 		"no format": {
 			spoil: func(t *testing.T, path string) { write(t, filepath.Join(path, "node.json"), `{}`) },

@@ -17,8 +17,9 @@ import (
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
-// Format is the format of the directory that this build writes, and the highest one that it reads.
-const Format = 1
+// Format is the highest format of the directory that this build reads. It equals fsm.NewestFormat. A new directory has
+// format 1 until RaiseFormat.
+const Format = 2
 
 const tmpSuffix = ".tmp"
 
@@ -96,6 +97,19 @@ func (i identity) check() error {
 	}
 	_, err = uuid.Parse(i.ID)
 	return err
+}
+
+// RaiseFormat records the cluster's format, so that older versions refuse the directory before they open anything in
+// it. It never lowers the format, and can be called concurrently with NoteKeyring.
+func (d *Dir) RaiseFormat(format int) error {
+	d.idMu.Lock()
+	defer d.idMu.Unlock()
+	if format <= d.id.Format {
+		return nil
+	}
+	next := d.id
+	next.Format = format
+	return d.save(next)
 }
 
 // save replaces node.json durably and atomically.

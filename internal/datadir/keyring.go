@@ -56,6 +56,8 @@ func (d *Dir) checkProofs(k Keyring) error {
 // NoteKeyring creates a proof for each master key of k that has none. Once a member has told others that it holds a key, it may
 // later be started with that key alone.
 func (d *Dir) NoteKeyring(k Keyring) error {
+	d.idMu.Lock()
+	defer d.idMu.Unlock()
 	ids := k.IDs()
 	slices.Sort(ids)
 	if slices.Equal(ids, slices.Sorted(maps.Keys(d.id.KeyringProofs))) {

@@ -15,11 +15,12 @@ const (
 )
 
 // runNode runs the node, and saves its commit index periodically and at the end, for backups of the stopped node.
+// It saves the cluster's format at the same times.
 func (s *Server) runNode(ctx context.Context) error {
 	stop, saved := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(saved)
-		s.saveCommitIndex(stop)
+		s.saveProgress(stop)
 	}()
 	err := s.Node.Run(ctx)
 	close(stop)
@@ -34,7 +35,7 @@ func (s *Server) runNode(ctx context.Context) error {
 	}
 }
 
-func (s *Server) saveCommitIndex(stop <-chan struct{}) {
+func (s *Server) saveProgress(stop <-chan struct{}) {
 	for last := false; !last; {
 		select {
 		case <-stop:
@@ -44,5 +45,7 @@ func (s *Server) saveCommitIndex(stop <-chan struct{}) {
 		if s.store.SaveCommitIndex(s.View().Position()) != nil {
 			return // the store reports a failed write, and halts the node
 		}
+		// A failure is retried in the next round. Until then, older versions still stop at the log or the snapshot.
+		_ = s.dir.RaiseFormat(s.View().Format())
 	}
 }

@@ -76,6 +76,7 @@ type Server struct {
 	Certs *certs.Source
 
 	gossip *gossip.Gossip
+	dir    *datadir.Dir
 	store  *datadir.Store
 	// release undoes what Open did, in reverse order.
 	release []func() error
@@ -156,6 +157,7 @@ func (s *Server) openDisk(cfg *Config) error {
 		return err
 	}
 	n.ID, n.Logs, n.Stable, n.Audit, n.Disk, n.Halted = dir.ID(), store, store, audit, dir, halted
+	s.dir = dir
 	n.SaveKeyring = func(k *seal.Keyring) error { return dir.NoteKeyring(k) }
 	return nil
 }
