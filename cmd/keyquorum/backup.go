@@ -13,6 +13,7 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/backup"
 	"github.com/keyquorum/keyquorum/internal/backup/stopped"
+	"github.com/keyquorum/keyquorum/internal/legacy/migrate"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/seal"
@@ -101,6 +102,9 @@ func (c *backupCreateCommand) fromCluster(ctx context.Context, w io.Writer, _ *p
 func (c *backupCreateCommand) fromDataDir(ctx context.Context, w io.Writer, p *progress) (*backup.Backup, error) {
 	ring, err := loadKeyringFlag(ctx, c.Keyring)
 	if err != nil {
+		return nil, err
+	}
+	if err := migrate.Check(c.DataDir); err != nil {
 		return nil, err
 	}
 	b, err := stopped.Read(ctx, c.DataDir, stopped.Options{

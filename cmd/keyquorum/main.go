@@ -37,6 +37,8 @@ type commands struct {
 	Upgrade  upgradeCommand  `cmd:"" group:"Cluster" example:"upgrade" help:"Switch to the newest format after all nodes are updated. Until then, new features are off, and each node can go back to the old version. This cannot be undone. It is refused while a member is too old or does not respond, and it is safe to run again."`
 	SetTime  setTimeCommand  `cmd:"" group:"Cluster" example:"set-time" help:"Set the log's time back after clocks were ahead. Use it if \"keyquorum status\" names it, and only when the clocks are right again. Users who logged in after the new time, by the log, have to log in again."`
 
+	Migrate migrateCommand `cmd:"" group:"Cluster" example:"migrate --data-dir data --keyring keyring" help:"Convert a data directory of commit 1cfdf08. The node must be stopped, and the original files are kept. In a cluster, convert only the node with the most up-to-date log: see docs/MIGRATING.md."`
+
 	APIToken apiTokenCommand `cmd:"" name:"api-token" group:"Access and keys" example:"api-token" help:"Show API tokens, for callers without a certificate."`
 	Cert     certCommand     `cmd:"" group:"Access and keys" example:"cert shop --ca cluster/root --role issuer,verifier" help:"Make a certificate for a client or a node. Writes NAME.crt and NAME.key."`
 	Keyring  keyringCommand  `cmd:"" group:"Access and keys" example:"keyring" help:"Show the master keys, and what to do next. They encrypt the keys of all sessions."`

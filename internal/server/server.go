@@ -22,6 +22,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/conns"
 	"github.com/keyquorum/keyquorum/internal/datadir"
 	"github.com/keyquorum/keyquorum/internal/gossip"
+	"github.com/keyquorum/keyquorum/internal/legacy/migrate"
 	"github.com/keyquorum/keyquorum/internal/refusal"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/node"
@@ -131,6 +132,9 @@ func (s *Server) openCerts(cfg *Config) (err error) {
 // openDisk opens the data directory, Raft's stores and the audit files. It checks the keyring before it reads or writes anything else.
 func (s *Server) openDisk(cfg *Config) error {
 	n := &cfg.Node
+	if err := migrate.Check(cfg.DataDir); err != nil {
+		return err
+	}
 	dir, err := datadir.Open(cfg.DataDir, datadir.Options{Logger: n.Logger})
 	if err != nil {
 		return err

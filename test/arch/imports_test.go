@@ -74,6 +74,11 @@ var layers = []layer{
 		"it reads a data directory as a node would, without running one",
 	},
 	{
+		"internal/legacy/migrate",
+		[]string{"internal", "fsm", "node/consensus/raftstore", "node/keyring"},
+		"it converts a data directory without running a node",
+	},
+	{
 		"internal/seed",
 		[]string{"fsm", "internal/audit", "node/consensus"},
 		"running and stopped nodes are seeded in the same way",
@@ -131,7 +136,10 @@ var vendors = []vendor{
 	},
 	{
 		"github.com/hashicorp/raft",
-		[]string{"fsm", "node", "internal/seed", "internal/datadir", "internal/backup/stopped", "cmd", "client/clienttest", "test"},
+		[]string{
+			"fsm", "node", "internal/seed", "internal/datadir", "internal/backup/stopped", "internal/legacy/migrate",
+			"cmd", "client/clienttest", "test",
+		},
 		"raft sits behind the node; fsm and the stores implement its interfaces",
 	},
 	{"go.etcd.io/bbolt", []string{"internal/datadir", "test"}, "the log's store is an adapter"},
