@@ -162,8 +162,8 @@ func TestAnAnswerThatCannotBeWrittenIsAFailure(t *testing.T) {
 func TestHelp(t *testing.T) {
 	sh := &shell{t: t}
 	brief, all := sh.must(0), sh.must(0, "help")
-	if got := strings.Count(brief.out, "\n  "); got != 6 || brief.errors != "" {
-		t.Errorf("without a command, %d commands are listed, want 6:\n%s%s", got, brief.out, brief.errors)
+	if got := strings.Count(brief.out, "\n  "); got != 7 || brief.errors != "" {
+		t.Errorf("without a command, %d commands are listed, want 7:\n%s%s", got, brief.out, brief.errors)
 	}
 	wants(t, all.out, "\n  issue USER ", "\n  keyring [init|rotate|drop] ", "\n  settings [NAME=VALUE ...] ", "\n  verify [TOKEN] ")
 	for _, line := range []string{"--help", "-h"} {

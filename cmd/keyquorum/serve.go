@@ -80,9 +80,19 @@ func (c *serveCommand) checkTLS() []string {
 }
 
 func (c *serveCommand) Run(ctx context.Context, s *cli.Session) error {
-	store, err := openKeyring("--keyring", c.Keyring)
+	log := c.logger(s.Err)
+	m, err := c.open(ctx, s, log)
 	if err != nil {
 		return err
+	}
+	return runServer(ctx, m, log)
+}
+
+// open opens the node's files and sockets. runServer must follow.
+func (c *serveCommand) open(ctx context.Context, s *cli.Session, log *slog.Logger) (*server.Server, error) {
+	store, err := openKeyring("--keyring", c.Keyring)
+	if err != nil {
+		return nil, err
 	}
 	for flag, n := range map[string]uint64{"snapshot-threshold": c.SnapshotThreshold, "trailing-logs": c.TrailingLogs} {
 		if n == 0 {
@@ -92,14 +102,13 @@ func (c *serveCommand) Run(ctx context.Context, s *cli.Session) error {
 	if !c.Insecure && c.ProbeListen == "" {
 		s.Ignored("with TLS, except at --probe-listen", "allow-host")
 	}
-	log := c.logger(s.Err)
 	keyring, err := retry(ctx, log, "the provider of the master keyring", isUnavailable,
 		func() (*seal.Keyring, error) { return store.Load(ctx) })
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := c.resolveDataDir(s); err != nil {
-		return err
+		return nil, err
 	}
 	config := server.Config{Settings: c.Settings, Node: node.Config{
 		Version: thisBuild().Version, Keyring: keyring, KeyringProvider: store, MaxConns: maxConns(log),
@@ -108,10 +117,14 @@ func (c *serveCommand) Run(ctx context.Context, s *cli.Session) error {
 	m, err := retry(ctx, log, "DNS, to look up an address to listen at", isDNS,
 		func() (*server.Server, error) { return server.Open(config) })
 	if err != nil {
-		return err
+		return nil, err
 	}
 	c.introduce(log, m)
-	err = m.Run(ctx)
+	return m, nil
+}
+
+func runServer(ctx context.Context, m *server.Server, log *slog.Logger) error {
+	err := m.Run(ctx)
 	if err == nil {
 		log.Info("stopped gracefully")
 	}
@@ -169,6 +182,11 @@ func isUnavailable(err error) bool { return errors.Is(err, seal.ErrUnavailable) 
 func isDNS(err error) bool {
 	_, is := errors.AsType[*net.DNSError](err)
 	return is
+}
+
+func isListenError(err error) bool {
+	op, is := errors.AsType[*net.OpError](err)
+	return is && op.Op == "listen"
 }
 
 // maxConns returns how many connections of callers the limit on open files allows; 0 for the node's default.

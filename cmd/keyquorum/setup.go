@@ -7,15 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
-	"net/netip"
 	"net/url"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/certs"
@@ -29,7 +25,7 @@ type setupCommand struct {
 	Dir       string   `arg:"" help:"The folder to write to."`
 	Node      []string `sep:"none" percall:"" placeholder:"NAME=HOST,..." help:"A node, and the host names and addresses at which others reach it; the nodes use the first one. Repeat it for each node. Default: n1, n2 and n3 on this machine."`
 	Client    []string `sep:"none" percall:"" placeholder:"NAME=ROLE,..." help:"A client, such as gateway=verifier. It gets a folder like the operator's, with only these roles. Can be repeated."`
-	IfMissing bool     `percall:"" help:"Keep existing files, and make what is missing."`
+	IfMissing bool     `percall:"" help:"Keep existing files, and make what is missing. After adding nodes, update the addresses in the clients' settings."`
 
 	cli.Format
 }
@@ -70,7 +66,7 @@ func (c *setupCommand) Check() (faults []string) {
 // The names of what setup writes.
 const (
 	rootFolder, operatorFolder = "root", "operator"
-	keyringFile                = "keyring"
+	keyringFile, dataFolder    = "keyring", "data"
 	leafCert, leafKey          = "tls.crt", "tls.key"
 	serveSettings, clientFile  = "serve.yaml", "client.yaml"
 )
@@ -78,57 +74,21 @@ const (
 // The folders of a node on its own machine. docs/OPERATIONS.md creates them.
 const nodeConfig, nodeData = "/etc/keyquorum", "/var/lib/keyquorum"
 
-type setupNode struct {
-	name string
-	// hosts are where others reach the node. It advertises the first one.
-	hosts []string
-	// port is the first of its four ports: requests, Raft, gossip, probes.
-	port int
-	// local nodes run on this machine, in the folder that setup writes.
-	local bool
-}
-
-// addresses returns one address of each node, comma-separated. Port 0 is the one for requests.
-func addresses(nodes []setupNode, port int) string {
-	var all []string
-	for _, n := range nodes {
-		all = append(all, net.JoinHostPort(n.hosts[0], strconv.Itoa(n.port+port)))
-	}
-	return strings.Join(all, ",")
-}
-
-func (c *setupCommand) nodes() []setupNode {
-	if len(c.Node) == 0 {
-		local := []string{"127.0.0.1", "localhost"}
-		return []setupNode{{"n1", local, 7410, true}, {"n2", local, 7420, true}, {"n3", local, 7430, true}}
-	}
-	var nodes []setupNode
-	for _, given := range c.Node {
-		name, hosts, _ := strings.Cut(given, "=")
-		node := setupNode{name: name, port: 7400}
-		for host := range strings.SplitSeq(hosts, ",") {
-			node.hosts = append(node.hosts, cli.BareHost(strings.TrimSpace(host)))
-		}
-		nodes = append(nodes, node)
-	}
-	return nodes
-}
-
 func (c *setupCommand) Run(ctx context.Context, s *cli.Session) (err error) {
 	if c.Dir, err = filepath.Abs(c.Dir); err != nil {
 		return err
 	}
-	nodes := c.nodes()
+	nodes, err := c.plannedNodes()
+	if err != nil {
+		return err
+	}
 	if err := c.checkFolders(ctx, nodes); err != nil {
 		return err
 	}
 	if err := c.makeRoot(ctx); err != nil {
 		return err
 	}
-	existing, err := fs.Glob(os.DirFS(c.Dir), "*/"+serveSettings)
-	if err != nil {
-		return err
-	}
+	existing := c.find("*/" + serveSettings)
 	added := slices.DeleteFunc(slices.Clone(nodes), func(n setupNode) bool { return exists(filepath.Join(c.folder(n.name), serveSettings)) })
 	if len(existing) > 0 && len(added) == len(nodes) {
 		return fmt.Errorf("%s has the nodes of a cluster, and no --node names one of them: name one as well, for the new nodes to find it", c.Dir)
@@ -136,8 +96,23 @@ func (c *setupCommand) Run(ctx context.Context, s *cli.Session) (err error) {
 	if err := c.makeFolders(nodes); err != nil {
 		return err
 	}
+	var updated []string
+	if len(existing) > 0 && len(added) > 0 {
+		if updated, err = c.updateAddresses(); err != nil {
+			return err
+		}
+	}
 	answer := map[string]string{"dir": c.Dir, "config": c.in(operatorFolder, clientFile)}
-	return s.Answer(answer, nil, func(out *cli.Printer) { c.explain(out, nodes, added, len(existing) > 0) })
+	return s.Answer(answer, nil, func(out *cli.Printer) { c.explain(out, added, updated) })
+}
+
+// find returns the paths in the folder that match a pattern.
+func (c *setupCommand) find(pattern string) []string {
+	paths, _ := fs.Glob(os.DirFS(c.Dir), pattern) // only a malformed pattern is an error
+	for i, path := range paths {
+		paths[i] = c.in(path)
+	}
+	return paths
 }
 
 func (c *setupCommand) in(parts ...string) string {
@@ -237,7 +212,15 @@ func (c *setupCommand) checkHosts(n setupNode) error {
 		return err
 	}
 	for _, host := range n.hosts {
-		if cert.VerifyHostname(host) != nil {
+		switch {
+		case cert.VerifyHostname(host) == nil:
+		case n.name == firstNode && exists(c.in(startFile)):
+			return fmt.Errorf(`--node %s: %s is not for the host %s: first restart the node with `+
+				`"keyquorum start %s --host %[3]s"`, n.name, path, host, c.Dir)
+		case cli.HasNode(filepath.Join(c.folder(n.name), dataFolder)): // deleting the folder would lose the data
+			return fmt.Errorf(`--node %s: %s is not for the host %s. Name the host that it is for; or replace it with `+
+				`"keyquorum cert", and change the addresses in %s`, n.name, path, host, serveSettings)
+		default:
 			return fmt.Errorf("--node %s: %s is not for the host %s. Name the host that it is for; or, to replace the node, delete the folder %s and run this again",
 				n.name, path, host, c.folder(n.name))
 		}
@@ -256,6 +239,16 @@ func (c *setupCommand) unlessKept(err error) error {
 	return fmt.Errorf("%s already has files, and none was changed. Name another folder, or add what is missing with --if-missing", c.Dir)
 }
 
+// removeLoneKey deletes the key of a run that was interrupted before it wrote the certificate. The file next is written
+// after both: if it exists, the key may be in use.
+func (c *setupCommand) removeLoneKey(dir, key, cert, next string) error {
+	has := func(name string) bool { return exists(filepath.Join(dir, name)) }
+	if c.IfMissing && has(key) && !has(cert) && !has(next) {
+		return os.Remove(filepath.Join(dir, key))
+	}
+	return nil
+}
+
 // makeRoot creates the CA and the keyring, if they are missing.
 func (c *setupCommand) makeRoot(ctx context.Context) error {
 	root := c.in(rootFolder)
@@ -265,6 +258,9 @@ func (c *setupCommand) makeRoot(ctx context.Context) error {
 		}
 	}
 	ca, err := certs.NewCA(nil)
+	if err == nil {
+		err = c.removeLoneKey(root, certs.CAKeyFile, certs.CACertFile, keyringFile)
+	}
 	if err == nil {
 		err = c.unlessKept(ca.Write(root))
 	}
@@ -288,13 +284,13 @@ func (c *setupCommand) makeFolders(nodes []setupNode) error {
 	defer clear(keyring)
 	for _, n := range nodes {
 		if err := c.write(c.folder(n.name), ca, certs.Request{Name: n.name, Hosts: n.hosts},
-			setupFile{keyringFile, keyring}, setupFile{serveSettings, c.serveSettings(n, addresses(nodes, 2))}); err != nil {
+			setupFile{keyringFile, keyring}, setupFile{serveSettings, c.serveSettings(n, addresses(nodes, gossipPort))}); err != nil {
 			return err
 		}
 	}
 	operator := certs.Request{Name: operatorFolder, Roles: []identity.Role{identity.Operator, identity.Issuer, identity.Verifier, identity.Auditor}}
 	for _, client := range append(c.clients(), operator) {
-		if err := c.writeClient(ca, client, addresses(nodes, 0)); err != nil {
+		if err := c.writeClient(ca, client, addresses(nodes, requestPort)); err != nil {
 			return err
 		}
 	}
@@ -313,6 +309,9 @@ func (c *setupCommand) write(dir string, ca *certs.CA, request certs.Request, mo
 		err = plainfile.MakeDir(dir)
 	}
 	if err == nil {
+		err = c.removeLoneKey(dir, leafKey, leafCert, certs.CACertFile)
+	}
+	if err == nil {
 		err = c.unlessKept(leaf.Write(filepath.Join(dir, leafCert), filepath.Join(dir, leafKey)))
 	}
 	for _, f := range append([]setupFile{{certs.CACertFile, certs.EncodeCertificate(ca.Certificate())}}, more...) {
@@ -325,41 +324,30 @@ func (c *setupCommand) write(dir string, ca *certs.CA, request certs.Request, mo
 
 // serveSettings returns the settings file that a node starts with.
 func (c *setupCommand) serveSettings(n setupNode, join string) []byte {
-	config, data, all, advertise := nodeConfig, nodeData, "0.0.0.0", n.hosts[0]
-	switch ip, err := netip.ParseAddr(n.hosts[0]); {
-	case n.local:
-		config, data, all = c.folder(n.name), filepath.Join(c.folder(n.name), "data"), n.hosts[0]
-	case err == nil && ip.Is6():
-		all = "::"
+	config, data := nodeConfig, nodeData
+	if n.local {
+		config, data = c.folder(n.name), filepath.Join(c.folder(n.name), dataFolder)
 	}
-	listen := func(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(n.port+port)) }
 	var text []byte
-	for _, setting := range [][2]string{
+	for _, setting := range slices.Concat([][2]string{
 		{"name", n.name},
 		{"data-dir", data},
 		{"keyring", config + "/" + keyringFile}, // with /, as the node's machine may not be like this one
 		{"tls-cert", config + "/" + leafCert},
 		{"tls-key", config + "/" + leafKey},
 		{"tls-ca", config + "/" + certs.CACertFile},
-		{"listen", listen(all, 0)},
-		{"raft-listen", listen(all, 1)},
-		{"gossip-listen", listen(all, 2)},
-		{"probe-listen", listen("127.0.0.1", 3)},
-		{"advertise", advertise},
+	}, n.network(), [][2]string{
 		{"join", join},
 		{"audit-keep-size", "4GiB"},
-	} {
+	}) {
 		text = fmt.Appendf(text, "%s: %q\n", setting[0], setting[1])
 	}
 	return text
 }
 
-// explain prints what to do with the files. A cluster that grows needs only the added nodes to be started.
-func (c *setupCommand) explain(out *cli.Printer, nodes, added []setupNode, grows bool) {
+// explain prints what to do with the new nodes. If they extend a cluster, updated has the clients' files.
+func (c *setupCommand) explain(out *cli.Printer, nodes []setupNode, updated []string) {
 	self, client := cli.Invoked(), c.in(operatorFolder, clientFile)
-	if grows = grows && !nodes[0].local; grows {
-		nodes = added
-	}
 	for _, other := range c.clients() {
 		out.Printf("The files of the client %s are in %s.\n", other.Name, c.folder(other.Name))
 	}
@@ -384,8 +372,14 @@ func (c *setupCommand) explain(out *cli.Printer, nodes, added []setupNode, grows
 		out.Printf("Start each node there, as the user who owns these files and %s:\n", nodeData)
 		out.Printf("  %s serve --config %s/%s\n", cli.Program, nodeConfig, serveSettings)
 	}
-	if grows {
-		out.Printf("To send requests to the new nodes too, add %s to addr in %s.\n", addresses(added, 0), client)
+	if len(updated) > 0 {
+		out.Printf("They join by themselves. These files now list all nodes; update any copies:\n")
+		for _, path := range updated {
+			out.Printf("  %s\n", path)
+		}
+		if exists(c.in(startFile)) {
+			out.Printf("Let up to five nodes vote:\n  %s settings wanted-voters=5 --config %s\n", self, client)
+		}
 		out.Printf("Then check the cluster:\n  %s status --config %s\n", self, client)
 		return
 	}

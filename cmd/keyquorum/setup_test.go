@@ -158,7 +158,7 @@ func TestSetupAddsAndReplacesNodes(t *testing.T) {
 
 	wants(t, setup(1, "--if-missing", "--node", "n4=10.0.0.4").errors, "for the new nodes to find it")
 	out := setup(0, "--if-missing", "--node", "n1=10.0.0.1", "--node", "n4=10.0.0.4").out
-	wants(t, out, dir+"/n4  to 10.0.0.4", "add 10.0.0.4:7400 to addr in "+dir+"/operator/client.yaml", os.Args[0]+" status --config "+dir)
+	wants(t, out, dir+"/n4  to 10.0.0.4", dir+"/operator/client.yaml", os.Args[0]+" status --config "+dir)
 	if strings.Contains(out, " init ") || strings.Contains(out, dir+"/n1") {
 		t.Errorf("for a fourth node, it prints\n%s", out)
 	}
@@ -170,6 +170,7 @@ func TestSetupAddsAndReplacesNodes(t *testing.T) {
 	}
 	wants(t, setup(0, successor...).out, dir+"/n2  to 10.0.0.9")
 	wants(t, setup(0, successor...).out, "Nothing is missing")
+	wants(t, textAt(t, dir, operatorFolder, clientFile), `addr: "10.0.0.1:7400,10.0.0.9:7400,10.0.0.3:7400,10.0.0.4:7400"`)
 }
 
 func TestGitIgnoresTheFilesOfSetup(t *testing.T) {

@@ -177,13 +177,7 @@ func (c *CA) Issue(r Request) (*Pair, error) {
 		r.Roles = []identity.Role{identity.Node}
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
-	for _, h := range r.Hosts {
-		if ip := net.ParseIP(h); ip != nil {
-			t.IPAddresses = append(t.IPAddresses, ip)
-		} else {
-			t.DNSNames = append(t.DNSNames, h)
-		}
-	}
+	addHosts(t, r.Hosts)
 	for _, role := range r.Roles {
 		t.URIs = append(t.URIs, identity.URI(role, r.Name))
 	}
@@ -191,6 +185,16 @@ func (c *CA) Issue(r Request) (*Pair, error) {
 		t.Subject = pkix.Name{CommonName: r.Name} // for people: no program reads it
 	}
 	return newPair(t, &c.own)
+}
+
+func addHosts(t *x509.Certificate, hosts []string) {
+	for _, h := range hosts {
+		if ip := net.ParseIP(h); ip != nil {
+			t.IPAddresses = append(t.IPAddresses, ip)
+		} else {
+			t.DNSNames = append(t.DNSNames, h)
+		}
+	}
 }
 
 func newTemplate(now time.Time, validFor time.Duration) *x509.Certificate {

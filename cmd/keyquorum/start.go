@@ -1,0 +1,194 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/rpc"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// startCommand combines setup, serve and init for one node. Each step can be repeated after a crash.
+type startCommand struct {
+	Dir string `arg:"" help:"The folder for keys, settings and data. On the first run it must be new or empty."`
+	settingsArgs
+
+	Host     []string `percall:"" placeholder:"HOST" help:"The names and addresses at which other machines reach this one; the node then listens on all interfaces. Default: as in the last run, or else 127.0.0.1."`
+	Port     string   `percall:"" nonempty:"" placeholder:"7400" help:"The port for requests. Raft, gossip and probes use the next three. Default: as in the last run, or else 7400."`
+	LogLevel string   `oneof:"debug,info,warn,error" placeholder:"info" help:"What to log: debug (all), info, warn or error."`
+	cli.Format
+
+	port int // 0 without --port
+	log  *slog.Logger
+}
+
+// startActor is the actor in the audit records of what start does.
+const startActor = "start"
+
+func (c *startCommand) Check() []string {
+	faults := c.settingsArgs.Check()
+	if c.Dir == "" {
+		faults = append(faults, "DIR: must not be empty")
+	}
+	for i, host := range c.Host {
+		c.Host[i] = cli.BareHost(host)
+		if err := certs.CheckHost(c.Host[i]); err != nil {
+			faults = append(faults, "--host: "+err.Error())
+		}
+	}
+	if c.Port != "" {
+		var err error
+		if c.port, err = parseFirstPort(c.Port); err != nil {
+			faults = append(faults, "--port: "+err.Error())
+		}
+	}
+	return faults
+}
+
+func (c *startCommand) Run(ctx context.Context, s *cli.Session) (err error) {
+	c.warnOfReplaced(s)
+	if c.Dir, err = filepath.Abs(c.Dir); err != nil {
+		return err
+	}
+	if _, err := quoteVariable(c.Dir); err != nil {
+		return cli.Usagef("DIR: %v: name another folder", err)
+	}
+	dir, err := lockStartDir(c.Dir)
+	if err != nil {
+		return err
+	}
+	defer dir.lock.Close()
+	if err := dir.prepare(ctx, c.Host, c.port); err != nil {
+		return err
+	}
+	serve, err := c.serveCommand(s, dir.in(firstNode, serveSettings))
+	if err != nil {
+		return err
+	}
+	if err := dir.checkIntact(serve); err != nil {
+		return err
+	}
+	c.log = serve.logger(s.Err)
+	dir.renew(c.log)
+	m, err := serve.open(ctx, s, c.log)
+	if isListenError(err) {
+		return fmt.Errorf("%w: choose other ports with --port", err)
+	} else if err != nil {
+		return err
+	}
+	return c.serve(ctx, s, dir, m)
+}
+
+// serveCommand reads the node's settings file. It ignores the environment, which often has a client's credentials.
+func (c *startCommand) serveCommand(s *cli.Session, path string) (*serveCommand, error) {
+	args := []string{"serve", "--config", path}
+	if c.JSON {
+		args = append(args, "--json")
+	}
+	if c.LogLevel != "" {
+		args = append(args, "--log-level", c.LogLevel)
+	}
+	quiet := []string{"TLS_CA", "TLS_CERT", "TLS_KEY"}
+	parser := cli.Session{Out: s.Out, Err: s.Err, Env: func(name string) (string, bool) {
+		setting := strings.TrimPrefix(name, "KEYQUORUM_")
+		if value, _ := s.Env(name); value != "" && setting != "JSON" && !slices.Contains(quiet, setting) {
+			s.Warnf("%s: ignored: start reads the node's settings from %s", name, path)
+			quiet = append(quiet, setting)
+		}
+		return "", false
+	}}
+	var all commands
+	_, _, err := parser.Parse(&all, args)
+	return &all.Serve, err
+}
+
+// serve runs the node until ctx ends.
+func (c *startCommand) serve(ctx context.Context, s *cli.Session, dir *startDir, m *server.Server) error {
+	ctx, stop := context.WithCancel(rpc.WithOrigin(ctx, fsm.Origin{Actor: startActor}))
+	defer stop()
+	var tasks errgroup.Group
+	tasks.Go(func() error {
+		dir.keepRenewing(ctx, c.log)
+		return nil
+	})
+	tasks.Go(func() error {
+		if err := c.bootstrap(ctx, s, dir, m); err != nil && ctx.Err() == nil {
+			stop()
+			return err
+		}
+		return nil
+	})
+	err := runServer(ctx, m, c.log)
+	stop()
+	return errors.Join(err, tasks.Wait())
+}
+
+// bootstrap founds the cluster on the first run, provides the application's credential, and reports readiness.
+func (c *startCommand) bootstrap(ctx context.Context, s *cli.Session, dir *startDir, m *server.Server) error {
+	first, founded := !dir.established(), false
+	if first {
+		if c.given.WantedVoters == nil {
+			c.given.WantedVoters = new(uint32(1))
+		}
+		res, err := m.Services.Cluster.Init(ctx, &v1.InitRequest{Settings: &c.given})
+		if err != nil {
+			return fmt.Errorf("found the cluster: %w", err)
+		}
+		founded = !res.GetAlreadyFounded()
+	}
+	if !founded && len(c.Settings) > 0 {
+		c.log.Warn(`settings have no effect on an existing cluster: use "keyquorum settings"`, "ignored", c.Settings)
+	}
+	if err := awaitReady(ctx, m.Node); err != nil {
+		return err
+	}
+	cluster := m.View().ClusterID()
+	err := dir.provideCredential(ctx, m.Node)
+	if err == nil {
+		err = dir.recordCluster(cluster)
+	}
+	if err != nil && first {
+		return err
+	} else if err != nil { // other callers still need the node
+		c.log.Warn("the node is ready, but its folder needs attention", "error", err)
+	}
+	answer := startAnswer{
+		ClusterID: cluster, Addr: m.RPCAddress, Dir: c.Dir,
+		Env: dir.in(appEnvFile), Config: dir.in(operatorFolder, clientFile),
+	}
+	return s.Answer(answer, nil, answer.print)
+}
+
+type startAnswer struct {
+	ClusterID string `json:"clusterId"`
+	Addr      string `json:"addr"`
+	Dir       string `json:"dir"`
+	Env       string `json:"env"`
+	Config    string `json:"config"`
+}
+
+// print writes only once, so that a reader may close the pipe after the first line.
+func (a startAnswer) print(out *cli.Printer) {
+	env, _ := quoteVariable(a.Env) // Run has checked the folder's name
+	config, _ := quoteVariable(a.Config)
+	out.Printf(`Keyquorum is ready at %[1]s, in cluster %[2]s.
+
+Give your application the variables in %[3]s. To try them in a shell:
+  (set -a; . %[3]s; %[4]s issue ada)
+To manage the cluster:
+  %[4]s status --config %[5]s
+
+Keep %[6]s secret, and back up its folder root: it has the keyring and the CA's key.
+`, a.Addr, a.ClusterID, env, cli.Invoked(), config, a.Dir)
+}

@@ -1,0 +1,193 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keyquorum/keyquorum/internal/certs"
+)
+
+func textAt(t *testing.T, path ...string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(path...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// preparedDir returns an unlocked folder with the files that start writes before it opens the node.
+func preparedDir(t *testing.T, path string, port int, hosts ...string) *startDir {
+	t.Helper()
+	d, err := lockStartDir(path)
+	if err == nil {
+		err = errors.Join(d.prepare(t.Context(), hosts, port), d.lock.Close())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+// busyPort returns a port that is in use, so that a start that should have been refused cannot go on to serve.
+func busyPort(t *testing.T) int {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	if port := l.Addr().(*net.TCPAddr).Port; port+probePort < 1<<16 {
+		return port
+	}
+	return busyPort(t)
+}
+
+func TestStartNeverReplacesWhatWasLost(t *testing.T) {
+	for lost, want := range map[string]string{
+		"n1/data":    "data is missing",
+		"n1/keyring": "copy it from",
+		"n1":         "serve.yaml is missing",
+		startFile:    "name a new or empty folder",
+	} {
+		d := preparedDir(t, t.TempDir(), busyPort(t))
+		sh := &shell{t: t}
+		wants(t, sh.must(1, "start", d.Dir).errors, "choose other ports with --port")
+		if err := errors.Join(d.recordCluster("c1"), os.RemoveAll(d.in(lost))); err != nil {
+			t.Fatal(err)
+		}
+		wants(t, sh.must(1, "start", d.Dir).errors, want)
+		if exists(d.in(lost)) {
+			t.Errorf("%s was created again", lost)
+		}
+	}
+}
+
+func TestStartRefusesBadInput(t *testing.T) {
+	d, sh := preparedDir(t, t.TempDir(), busyPort(t)), &shell{t: t}
+	for _, arg := range []string{"--port=0", "--port=65533", "--port=x", "--host=0.0.0.0", "--host=a:1", "ttl=1s"} {
+		name, _, _ := strings.Cut(arg, "=")
+		wants(t, sh.must(2, "start", d.Dir, arg).errors, name+": ")
+	}
+	for text, want := range map[string]string{"": "damaged", "{}": "damaged", `{"format":2}`: "has format 2"} {
+		if err := os.WriteFile(d.in(startFile), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		wants(t, sh.must(1, "start", d.Dir).errors, want)
+	}
+}
+
+func TestStartWarnsOfVariablesForTheNode(t *testing.T) {
+	d := preparedDir(t, t.TempDir(), busyPort(t))
+	sh := &shell{t: t, env: map[string]string{"KEYQUORUM_REGION": "eu", "KEYQUORUM_TLS_CA": "missing"}}
+	got := sh.must(1, "start", d.Dir).errors
+	wants(t, got, "KEYQUORUM_REGION: ignored", "listen for requests")
+	if strings.Contains(got, "TLS_CA") {
+		t.Error(got)
+	}
+}
+
+func TestVariablesAreQuotedWithoutEscapes(t *testing.T) {
+	for value, want := range map[string]string{
+		"/srv/é": "/srv/é", "/a $b": "'/a $b'", "/o'b": `"/o'b"`, `C:\a`: `'C:\a'`, "/'$b": "", "/a\nb": "", "\xff": "",
+	} {
+		if got, err := quoteVariable(value); got != want || (err != nil) != (want == "") {
+			t.Errorf("%q: got %q, %v; want %q", value, got, err, want)
+		}
+	}
+}
+
+func TestStartRenewsCertificatesWhileItHasTheCAKey(t *testing.T) {
+	const day = 24 * time.Hour
+	synctest.Test(t, func(t *testing.T) {
+		d := preparedDir(t, t.TempDir(), 0)
+		logged := newLines()
+		log := slog.New(slog.NewTextHandler(logged, nil))
+		check := func(renewals int) {
+			t.Helper()
+			if got := strings.Count(logged.String(), "renewed a certificate"); got != renewals {
+				t.Fatalf("%d renewals, want %d:\n%s", got, renewals, logged)
+			}
+			for _, holder := range []string{firstNode, operatorFolder} {
+				source, err := certs.Open(certs.Files{
+					Certificate: d.in(holder, leafCert), Key: d.in(holder, leafKey), CA: d.in(holder, certs.CACertFile),
+				}, certs.Options{})
+				if err == nil && holder == firstNode {
+					err = source.CheckNode(firstNode, "127.0.0.1", "localhost")
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		runAfter := func(stopped time.Duration) {
+			time.Sleep(stopped)
+			ctx, stop := context.WithTimeout(t.Context(), 2*day)
+			defer stop()
+			d.keepRenewing(ctx, log)
+		}
+		runAfter(240 * day)
+		check(0)
+		runAfter(0)
+		check(2)
+
+		key, aside := d.in(rootFolder, certs.CAKeyFile), d.in("aside")
+		if err := os.Rename(key, aside); err != nil {
+			t.Fatal(err)
+		}
+		runAfter(300 * day)
+		check(2)
+		wants(t, logged.String(), "ca.key is missing")
+		if err := os.Rename(aside, key); err != nil {
+			t.Fatal(err)
+		}
+		runAfter(3000 * day) // expired, and the CA has about 100 days left
+		check(4)
+		runAfter(80 * day)
+		check(4)
+		wants(t, logged.String(), "change the CA")
+	})
+}
+
+func TestStartKeepsACertificateOfAnotherCA(t *testing.T) {
+	one, other := preparedDir(t, t.TempDir(), 0), preparedDir(t, t.TempDir(), 0)
+	if renewed, err := certs.Renew(one.in(firstNode, leafCert), other.in(rootFolder), "new"); renewed || err == nil {
+		t.Errorf("got %t, %v", renewed, err)
+	}
+}
+
+func TestSetupGrowsTheClusterOfStart(t *testing.T) {
+	d, sh := preparedDir(t, t.TempDir(), 8400), &shell{t: t}
+	sh.must(0, "setup", d.Dir, "--if-missing", "--client", "shop=verifier")
+	wants(t, textAt(t, d.Dir, "shop", clientFile), `addr: "127.0.0.1:8400"`)
+	settings := d.in(firstNode, serveSettings)
+	if err := os.WriteFile(settings, []byte(textAt(t, settings)+"region: eu # mine\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	grow := []string{"setup", d.Dir, "--if-missing", "--node", "n1=a.test", "--node", "n2=b.test"}
+	wants(t, sh.must(1, grow...).errors, "--host HOST")
+	preparedDir(t, d.Dir, 0, "wrong.test")
+	wants(t, sh.must(1, grow...).errors, "--host a.test")
+	preparedDir(t, d.Dir, 0, "a.test")
+	wants(t, sh.must(0, grow...).out, "wanted-voters=5")
+	wants(t, textAt(t, d.Dir, "shop", clientFile), `addr: "a.test:8400,b.test:8400"`)
+	wants(t, textAt(t, settings), "region: eu # mine", `listen: "0.0.0.0:8400"`, `join: "a.test:8402,b.test:8402"`)
+}
+
+func TestSetupAddsLocalNodesWithoutFoundingAgain(t *testing.T) {
+	dir, sh := t.TempDir(), &shell{t: t}
+	sh.must(0, "setup", dir, "--node", "n1=127.0.0.1,localhost")
+	if out := sh.must(0, "setup", dir, "--if-missing").out; strings.Contains(out, " init ") {
+		t.Error(out)
+	}
+	wants(t, textAt(t, dir, "n2", serveSettings), `join: "127.0.0.1:7402,127.0.0.1:7422,127.0.0.1:7432"`)
+	wants(t, textAt(t, dir, operatorFolder, clientFile), `addr: "127.0.0.1:7400,127.0.0.1:7420,127.0.0.1:7430"`)
+}
