@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
+	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -18,6 +19,12 @@ type codec struct {
 	encode func([]byte, proto.Message) ([]byte, error)
 	// decode returns a *fault.InvalidError if the body is not valid.
 	decode func([]byte, proto.Message) error
+}
+
+var codecs = []codec{
+	{"json", legacy.AppendJSON, decodeJSON},
+	{"json; charset=utf-8", legacy.AppendJSON, decodeJSON},
+	{"proto", proto.MarshalOptions{}.MarshalAppend, decodeBinary},
 }
 
 // Name implements connect.Codec.
@@ -66,6 +73,9 @@ const decodeDepth = 128
 // decodeBinary reads protobuf's own encoding. It drops fields that it does not know, as a newer caller may send them.
 func decodeBinary(data []byte, m proto.Message) error {
 	if err := (counts{}).check(data, m.ProtoReflect().Descriptor(), 0); err != nil {
+		return err
+	}
+	if err := legacy.CheckBinary(data, m); err != nil {
 		return err
 	}
 	opts := proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: decodeDepth}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
+	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
 	"github.com/keyquorum/keyquorum/internal/token"
 	"github.com/keyquorum/keyquorum/rpc/jsoncodec"
 )
@@ -23,7 +24,8 @@ const (
 )
 
 func decodeJSON(data []byte, m proto.Message) error {
-	return jsoncodec.Limits{List: maxEntries, Total: maxClaimEntries + maxEntries}.Unmarshal(data, m)
+	limits := jsoncodec.Limits{List: maxEntries, Total: maxClaimEntries + maxEntries}
+	return legacy.DecodeJSON(limits.Unmarshal, data, m)
 }
 
 // counts has the number of entries of each list and map in a binary request. They add up over the whole request,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
@@ -36,6 +37,7 @@ type edge struct {
 	access  access
 	callers callers
 	routes  map[string]route
+	aliases aliases
 	// forwarded has the routes of writes that other nodes forward.
 	forwarded map[class]route
 	// unknown is for requests of no procedure, whoever sends them.
@@ -49,6 +51,8 @@ type route struct {
 	maxBody int64
 	limit   *limit
 	workers workers
+	// alias, if set, handles the request instead of the edge's next handler.
+	alias http.Handler
 }
 
 func newEdge(next http.Handler, log *slog.Logger, m *metrics, l Limits, who access) *edge {
@@ -125,7 +129,7 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer to.workers.release()
-	e.answer(w, r, known)
+	e.answer(w, r, to, known)
 	if !c.reached {
 		e.reportRefusal(r, c, known, "undecoded")
 	}
@@ -136,6 +140,11 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (e *edge) classify(r *http.Request, c *call) (route, bool) {
 	to, known := e.routes[r.URL.Path]
 	if !known {
+		if alias := e.aliases.redirect(r); alias != nil {
+			to, known = e.classify(r, c)
+			to.alias = alias
+			return to, known
+		}
 		to.limit = e.unknown
 	}
 	if r.URL.Path == keyquorumv1connect.TokenServiceVerifyBatchProcedure && 0 <= r.ContentLength && r.ContentLength <= maxBody {
@@ -149,15 +158,17 @@ func (e *edge) classify(r *http.Request, c *call) (route, bool) {
 	return to, known
 }
 
-func (e *edge) answer(w http.ResponseWriter, r *http.Request, known bool) {
+func (e *edge) answer(w http.ResponseWriter, r *http.Request, to route, known bool) {
 	switch {
+	case r.URL.Path == legacy.WatchRoute: // within the limit and the timeout of unknown requests
+		legacy.Watch(e, w, r)
 	case !known:
 		http.Error(w, "there is no such RPC: send a POST request to a path such as /keyquorum.v1.TokenService/Verify", http.StatusNotFound)
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", http.MethodPost)
 		http.Error(w, "send the request by POST, with a JSON object as its body", http.StatusMethodNotAllowed)
 	default:
-		e.next.ServeHTTP(w, r)
+		cmp.Or(to.alias, e.next).ServeHTTP(w, r)
 	}
 }
 

@@ -7,9 +7,6 @@ import (
 
 	"connectrpc.com/connect"
 	"golang.org/x/time/rate"
-	"google.golang.org/protobuf/proto"
-
-	"github.com/keyquorum/keyquorum/rpc/jsoncodec"
 )
 
 // NewHandler serves all services by Connect, gRPC, gRPC-Web and plain POST of JSON, and also the probes unless cfg.OmitProbes is
@@ -31,6 +28,7 @@ func NewHandler(cfg Config) http.Handler {
 	services := http.NewServeMux()
 	cfg.Services.mount(services, options(guard))
 	rpcs := newEdge(services, cfg.Logger, metrics, cfg.Limits, who)
+	rpcs.aliases = newAliases(cfg.Services, guard)
 	if cfg.OmitProbes {
 		return rpcs
 	}
@@ -49,12 +47,13 @@ func NewHandler(cfg Config) http.Handler {
 // There is no compression in either direction: tokens do not compress, the length of an answer must not reveal secrets in it, and a
 // small body must not become a large one. Requests cannot be sent by GET, because tokens must not be in URLs.
 func options(g *guard) connect.HandlerOption {
-	return connect.WithHandlerOptions(
-		connect.WithCodec(codec{"json", jsoncodec.Append, decodeJSON}),
-		connect.WithCodec(codec{"json; charset=utf-8", jsoncodec.Append, decodeJSON}),
-		connect.WithCodec(codec{"proto", proto.MarshalOptions{}.MarshalAppend, decodeBinary}),
+	opts := []connect.HandlerOption{
 		connect.WithCompression("gzip", nil, nil),
 		connect.WithIdempotency(connect.IdempotencyUnknown),
 		connect.WithInterceptors(g),
-	)
+	}
+	for _, c := range codecs {
+		opts = append(opts, connect.WithCodec(c))
+	}
+	return connect.WithHandlerOptions(opts...)
 }

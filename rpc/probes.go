@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/keyquorum/keyquorum/internal/identity"
+	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
 )
 
 const livePath, readyPath, metricsPath = "/livez", "/readyz", "/metrics"
@@ -44,7 +45,7 @@ func ProbeHandler(cfg Config) http.Handler {
 }
 
 func newProbes(cfg Config, who access) *probes {
-	gathered := promhttp.HandlerFor(cfg.Registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxGathering})
+	gathered := promhttp.HandlerFor(legacy.Metrics(cfg.Registry), promhttp.HandlerOpts{MaxRequestsInFlight: maxGathering})
 	return &probes{
 		cfg: cfg, access: who, texts: newLimit("probe", maxRefusals), scrapes: newLimit("metrics", maxScrapes),
 		// It buffers the answer, so that a caller that does not read it keeps no other from gathering.

@@ -36,6 +36,10 @@ func (c *healthCommand) Check() (faults []string) {
 }
 
 func (c *healthCommand) Run(ctx context.Context, s *cli.Session) error {
+	return c.probe(ctx, s, "/readyz")
+}
+
+func (c *healthCommand) probe(ctx context.Context, s *cli.Session, path string) error {
 	s.Ignored("here: probes need no API token", "api-token-file")
 	ctx, cancel := context.WithTimeout(ctx, c.Wait())
 	defer cancel()
@@ -51,7 +55,7 @@ func (c *healthCommand) Run(ctx context.Context, s *cli.Session) error {
 	if strings.HasPrefix(node, "http://") {
 		s.Ignored("with an http:// address", "tls-ca", "tls-cert", "tls-key")
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, node+"/readyz", http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, node+path, http.NoBody)
 	if err != nil {
 		return err
 	}

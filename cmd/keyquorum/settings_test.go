@@ -138,7 +138,7 @@ func TestUsageErrorsNameTheFlag(t *testing.T) {
 		"issue alice --json=maybe":    "--json",
 		"audit --from=-1":             `--from: "-1" is not a number`,
 		"isue":                        "unexpected argument isue",
-		"audit tail":                  "unexpected argument tail",
+		"audit follow":                "unexpected argument follow",
 		"settings ttl=5m":             "ttl: is not a setting of the cluster: there are mode, forget-after, ",
 		"settings max-ttl=5":          `max-ttl: "5" is not a duration`,
 		"settings mode=lax":           `mode: "lax" is not a value for it`,

@@ -22,6 +22,8 @@ type verifyCommand struct {
 	Consistency string `percall:"" oneof:"bounded,linearizable,stale-ok" placeholder:"LEVEL" help:"How old the node's state can be: bounded (at most max-staleness), linearizable (up to date) or stale-ok (any age). Default: bounded."`
 
 	cli.Cluster
+
+	omitClaims bool
 }
 
 var levels = map[string]v1.VerifyRequest_Consistency{
@@ -40,7 +42,9 @@ func (c *verifyCommand) Run(ctx context.Context, s *cli.Session) error {
 	}
 	c.Token = cmp.Or(secret.Unwrap(c.Token), c.Token)
 	ctx, call := connect.NewClientContext(ctx)
-	res, err := c.Client.Verify(ctx, &v1.VerifyRequest{Token: c.Token, Audience: c.Audience, Consistency: levels[c.Consistency]})
+	res, err := c.Client.Verify(ctx, &v1.VerifyRequest{
+		Token: c.Token, Audience: c.Audience, Consistency: levels[c.Consistency], OmitClaims: c.omitClaims,
+	})
 	claims := ""
 	if err == nil && res.GetClaims() != nil {
 		claims, err = cli.JSON(res.GetClaims())

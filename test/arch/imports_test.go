@@ -41,6 +41,10 @@ var layers = []layer{
 		"it is what the package client stands on, and must not carry the server either",
 	},
 	{
+		"internal/legacy/api", append([]string{"internal/legacy/api", "rpc/gen", "rpc/jsoncodec"}, leaves...),
+		"it only translates messages, so an old route cannot bypass roles, limits or the audit",
+	},
+	{
 		"rpc/gen",
 		[]string{"rpc/gen"},
 		"generated code is all that a client may know of rpc, so it drags nothing along",
@@ -51,7 +55,10 @@ var layers = []layer{
 		"the replicated truth depends on nothing that runs or serves it, and knows no key in the open",
 	},
 	{
-		"rpc", append([]string{"rpc", "fsm", "internal/duration", "internal/plainfile", "internal/token"}, leaves...),
+		"rpc",
+		append([]string{
+			"rpc", "fsm", "internal/duration", "internal/legacy/api", "internal/plainfile", "internal/token",
+		}, leaves...),
 		"the wire surface knows a node by the interfaces that it declares itself",
 	},
 	{
@@ -154,7 +161,7 @@ var vendors = []vendor{
 	{"github.com/rogpeppe/go-internal", []string{"test"}, "it runs scripts in tests, and is in no binary"},
 	{
 		"connectrpc.com/connect",
-		[]string{"rpc", "node", "internal/rpcclient", "cmd", "test"},
+		[]string{"rpc", "node", "internal/legacy/api", "internal/rpcclient", "cmd", "test"},
 		"neither the replicated state nor a leaf knows of the wire",
 	},
 }

@@ -42,6 +42,12 @@ type Checker interface {
 	Check() []string
 }
 
+// Aliased is a set of commands that also accepts deprecated command lines.
+type Aliased interface {
+	// Aliases returns the deprecated commands, and whether args selects one. They cannot add settings.
+	Aliases(args []string) (commands any, used bool)
+}
+
 // Session is what a command gets besides its own fields.
 type Session struct {
 	Stdin io.Reader
@@ -118,17 +124,8 @@ type globals struct {
 func (s *Session) Parse(commands any, args []string) (name string, command Command, err error) {
 	s.typed = map[string]string{}
 	settings := &settings{env: s.Env, file: map[string]given{}, typed: s.typed}
-	options := []kong.Option{
-		kong.Embed(commands), kong.Name(Program), kong.NoDefaultHelp(),
-		kong.Resolvers(kong.ResolverFunc(settings.resolve)), kong.TypeMapper(durationType, settings),
-	}
-	for _, kind := range []reflect.Kind{reflect.String, reflect.Bool, reflect.Slice, reflect.Int, reflect.Int64, reflect.Uint32, reflect.Uint64} {
-		options = append(options, kong.KindMapper(kind, settings))
-	}
-	s.app, err = kong.New(&globals{}, options...)
-	if err != nil {
-		panic("the fields of a command are wrong: " + err.Error())
-	}
+	s.app = newParser(commands, settings)
+	settings.names = namesOf(s.app.Model.Node)
 	switch {
 	case len(args) == 0:
 		s.overview(false)
@@ -137,6 +134,11 @@ func (s *Session) Parse(commands any, args []string) (name string, command Comma
 		args = append(slices.Clone(args[1:]), "--help")
 	case args[0] == "--version":
 		args = append([]string{"version"}, args[1:]...)
+	}
+	if a, ok := commands.(Aliased); ok {
+		if aliases, used := a.Aliases(args); used {
+			s.app = newParser(aliases, settings)
+		}
 	}
 	kctx, err := kong.Trace(s.app, args)
 	if err != nil {
@@ -158,6 +160,21 @@ func (s *Session) Parse(commands any, args []string) (name string, command Comma
 	}
 	command, err = s.configure(settings, kctx)
 	return name, command, err
+}
+
+func newParser(commands any, settings *settings) *kong.Kong {
+	options := []kong.Option{
+		kong.Embed(commands), kong.Name(Program), kong.NoDefaultHelp(),
+		kong.Resolvers(kong.ResolverFunc(settings.resolve)), kong.TypeMapper(durationType, settings),
+	}
+	for _, kind := range []reflect.Kind{reflect.String, reflect.Bool, reflect.Slice, reflect.Int, reflect.Int64, reflect.Uint32, reflect.Uint64} {
+		options = append(options, kong.KindMapper(kind, settings))
+	}
+	parser, err := kong.New(&globals{}, options...)
+	if err != nil {
+		panic("the fields of a command are wrong: " + err.Error())
+	}
+	return parser
 }
 
 // configure sets the fields of the selected command. It prints the warnings even after an error, which they may explain.

@@ -53,7 +53,7 @@ func envName(flag string) string {
 
 // apply sets and checks the fields of the selected command.
 func (s *settings) apply(kctx *kong.Context) error {
-	s.traced, s.names = true, namesOf(kctx.Model.Node)
+	s.traced = true
 	if kctx.Error != nil {
 		s.faults = append(s.faults, kctx.Error.Error())
 	}

@@ -495,7 +495,11 @@ type VerifyResponse struct {
 	IssuedAt  *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"`
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// Absent if the caller must not keep the verdict.
-	Kept          *Kept `protobuf:"bytes,9,opt,name=kept,proto3" json:"kept,omitempty"`
+	Kept *Kept `protobuf:"bytes,9,opt,name=kept,proto3" json:"kept,omitempty"`
+	// The former name of user. Only Verify sets it, and only in JSON.
+	//
+	// Deprecated: Marked as deprecated in keyquorum/v1/token.proto.
+	Subject       *string `protobuf:"bytes,15,opt,name=subject,proto3,oneof" json:"subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -591,6 +595,14 @@ func (x *VerifyResponse) GetKept() *Kept {
 		return x.Kept
 	}
 	return nil
+}
+
+// Deprecated: Marked as deprecated in keyquorum/v1/token.proto.
+func (x *VerifyResponse) GetSubject() string {
+	if x != nil && x.Subject != nil {
+		return *x.Subject
+	}
+	return ""
 }
 
 type VerifyBatchRequest struct {
@@ -1251,7 +1263,7 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x120\n" +
-	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xbe\x04\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xed\x04\n" +
 	"\x0eVerifyResponse\x12\x14\n" +
 	"\x05valid\x18\x01 \x01(\bR\x05valid\x12;\n" +
 	"\x06reason\x18\x02 \x01(\x0e2#.keyquorum.v1.VerifyResponse.ReasonR\x06reason\x12\x17\n" +
@@ -1262,7 +1274,8 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\tissued_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bissuedAt\x129\n" +
 	"\n" +
 	"expires_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12&\n" +
-	"\x04kept\x18\t \x01(\v2\x12.keyquorum.v1.KeptR\x04kept\"\x97\x01\n" +
+	"\x04kept\x18\t \x01(\v2\x12.keyquorum.v1.KeptR\x04kept\x12!\n" +
+	"\asubject\x18\x0f \x01(\tB\x02\x18\x01H\x03R\asubject\x88\x01\x01\"\x97\x01\n" +
 	"\x06Reason\x12\b\n" +
 	"\x04NONE\x10\x00\x12\r\n" +
 	"\tMALFORMED\x10\x01\x12\v\n" +
@@ -1275,7 +1288,9 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\x05_userB\n" +
 	"\n" +
 	"\b_sessionB\t\n" +
-	"\a_key_id\"\xd1\x01\n" +
+	"\a_key_idB\n" +
+	"\n" +
+	"\b_subject\"\xd1\x01\n" +
 	"\x12VerifyBatchRequest\x12\x16\n" +
 	"\x06tokens\x18\x01 \x03(\tR\x06tokens\x12\x1a\n" +
 	"\baudience\x18\x02 \x01(\tR\baudience\x12\x1f\n" +

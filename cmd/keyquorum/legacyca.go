@@ -1,0 +1,77 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"time"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/certs"
+)
+
+type legacyCA struct {
+	Init        legacyNewCA      `cmd:"" example:"setup cluster"`
+	IssueNode   legacyNodeCert   `cmd:"" example:"cert n4 --ca cluster/root --host n4.example"`
+	IssueClient legacyClientCert `cmd:"" example:"cert shop --ca cluster/root --role issuer,revoker"`
+}
+
+type legacyNewCA struct {
+	Dir string `arg:"" nonempty:"" help:"The CA's folder."`
+	cli.Format
+}
+
+func (c *legacyNewCA) Run(_ context.Context, s *cli.Session) error {
+	ca, err := certs.NewCA(nil)
+	if err != nil {
+		return err
+	}
+	if err = ca.Write(c.Dir); errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("there is a CA in %s already; it was not changed", c.Dir)
+	}
+	cert := ca.Certificate()
+	answer := map[string]string{
+		"certificate": filepath.Join(c.Dir, certs.CACertFile),
+		"key":         filepath.Join(c.Dir, certs.CAKeyFile),
+		"serial":      fmt.Sprintf("%040x", cert.SerialNumber),
+		"notBefore":   cli.Time(cert.NotBefore),
+		"notAfter":    cli.Time(cert.NotAfter),
+	}
+	return s.Answer(answer, err, func(out *cli.Printer) {
+		out.Printf("Wrote the CA's certificate to %s, and its private key to %s.\n", answer["certificate"], answer["key"])
+		out.Printf("Keep %s secret, and off the nodes.\n", answer["key"])
+	})
+}
+
+type legacyCert struct {
+	Dir      string        `arg:"" nonempty:"" help:"The CA's folder."`
+	Name     string        `arg:"" help:"Whose certificate."`
+	Out      string        `percall:"" placeholder:"DIR" help:"The folder to write to. Default: the CA's."`
+	ValidFor time.Duration `percall:"" default:"8760h" help:"How long it is valid."`
+	cli.Format
+
+	cert certCommand
+}
+
+func (c *legacyCert) check(hosts, roles []string) []string {
+	c.cert = certCommand{Name: c.Name, CA: c.Dir, Host: hosts, Role: roles, Out: c.Out, ValidFor: c.ValidFor}
+	return c.cert.Check()
+}
+
+func (c *legacyCert) Run(ctx context.Context, s *cli.Session) error { return c.cert.Run(ctx, s) }
+
+type legacyNodeCert struct {
+	legacyCert
+	Host []string `percall:"" placeholder:"HOST" help:"The node's host names and addresses."`
+}
+
+func (c *legacyNodeCert) Check() []string { return c.check(c.Host, nil) }
+
+type legacyClientCert struct {
+	legacyCert
+	Role []string `percall:"" oneof:"verifier,issuer,revoker,viewer,operator,auditor" placeholder:"ROLE"`
+}
+
+func (c *legacyClientCert) Check() []string { return c.check(nil, c.Role) }

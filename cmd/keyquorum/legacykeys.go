@@ -1,0 +1,68 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
+	"github.com/keyquorum/keyquorum/internal/legacy/api/oldpb"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+type legacyKeys struct {
+	Get  legacyGetKeys  `cmd:"" example:"sessions ada"`
+	List legacyListKeys `cmd:"" example:"sessions"`
+}
+
+type legacyGetKeys struct {
+	Subject string `arg:"" help:"Whose keys."`
+	cli.Cluster
+}
+
+func (c *legacyGetKeys) Run(ctx context.Context, s *cli.Session) error {
+	res, err := c.Client.Sessions(ctx, &v1.SessionsRequest{User: c.Subject})
+	keys := legacy.Keys(res.GetSessions()...)
+	if err == nil && len(keys) == 0 {
+		return fmt.Errorf("%w: %w", rpcclient.ErrNotFound, legacy.ErrNoKeys)
+	}
+	return s.Answer(&oldpb.GetResponse{Keys: keys, Revision: res.GetRevision()}, err, func(out *cli.Printer) {
+		var rows [][]string
+		for _, k := range keys {
+			rows = append(rows, []string{k.GetKeyId(), k.GetState().String(), cli.Stamp(k.GetLatestExpiry())})
+		}
+		out.Table([]string{"KEY", "STATE", "LAST EXPIRY"}, rows)
+	})
+}
+
+type legacyListKeys struct {
+	Limit int `percall:"" placeholder:"N" help:"Stop after this many users. Default: all."`
+	cli.Cluster
+}
+
+func (c *legacyListKeys) Run(ctx context.Context, s *cli.Session) error {
+	header := []string{"SUBJECT", "ACTIVE KEY", "LAST EXPIRY"}
+	req := new(v1.SessionServiceListRequest)
+	for left := cmp.Or(c.Limit, math.MaxInt); left > 0; {
+		req.PageSize = int32(min(left, 1000))
+		res, err := c.Client.ListSessions(ctx, req)
+		page := legacy.Subjects(res)
+		err = s.Answer(page, err, func(out *cli.Printer) {
+			var rows [][]string
+			for _, user := range page.GetSubjects() {
+				active := user.GetKeys()[0]
+				rows = append(rows, []string{user.GetSubject(), active.GetKeyId(), cli.Stamp(active.GetLatestExpiry())})
+			}
+			out.Table(header, rows)
+		})
+		if err != nil || page.GetNextPageToken() == "" || s.Out.Err() != nil {
+			return err
+		}
+		header, req.PageToken = nil, page.GetNextPageToken()
+		left -= len(page.GetSubjects())
+	}
+	return nil
+}
