@@ -91,6 +91,9 @@ func (c *recordsCommand) Run(ctx context.Context, s *cli.Session) error {
 	}
 	for req := (&v1.AuditServiceListRequest{From: first}); ; {
 		page, err := c.Client.AuditList(ctx, req)
+		if c.Follow && ctx.Err() != nil {
+			return nil //nolint:nilerr // the user has ended it
+		}
 		for _, r := range page.GetRecords() {
 			warnOfGap(s, req.GetFrom(), r.GetSequence()-1)
 			req.From = r.GetSequence() + 1
