@@ -7,14 +7,14 @@ import (
 )
 
 func TestOldCommandLinesParse(t *testing.T) {
-	config := settingsIn(t, "data-dir: data\nttl: 1m\n") // one file serves all commands
+	config := settingsIn(t, "data-dir: data\nlog-format: json\nttl: 1m\n") // one file serves all commands
 	for _, line := range []string{
 		"cluster init --no-api-token --wait 1s --max-staleness 9s --audit-issued true --leader-region=",
 		"cluster settings set --default-ttl 1m --min-ttl 1s --max-ttl 1h --forget-after 0 --wanted-voters 5",
 		"cluster settings get", "cluster status", "cluster members", "cluster remove n1", "cluster transfer-leadership",
 		"keys get ada", "keys list --limit 1", "delete ada", "api-token list", "audit tail --once --from 1",
 		"keyring status file", "keyring retire --master-key 1", "verify - --omit-claims", "health --live",
-		"ca init ca", "ca issue-node ca n1 --host a,b", "ca issue-client ca ops --role operator",
+		"ca init ca --valid-for 48h", "ca issue-node ca n1 --host a,b", "ca issue-client ca ops --role operator",
 	} {
 		args := append([]string{"--config", config}, strings.Fields(line)...)
 		if messages := new(shell).parse(new(commands), args...); messages != "" {
@@ -35,4 +35,11 @@ func TestAliasesDoNotShadowTodaysCommands(t *testing.T) {
 			t.Errorf("%q is taken for an alias", line)
 		}
 	}
+}
+
+func TestOldLogFormat(t *testing.T) {
+	var log strings.Builder
+	serve := serveCommand{LogFormat: "json", LogLevel: "info"}
+	serve.logger(new(shell).session(&log, &log).Err).Info("started")
+	wants(t, log.String(), `"msg":"started"`)
 }

@@ -19,12 +19,16 @@ type legacyCA struct {
 }
 
 type legacyNewCA struct {
-	Dir string `arg:"" nonempty:"" help:"The CA's folder."`
+	Dir      string        `arg:"" nonempty:"" help:"The CA's folder."`
+	ValidFor time.Duration `percall:"" default:"87600h" help:"How long it is valid."`
 	cli.Format
 }
 
 func (c *legacyNewCA) Run(_ context.Context, s *cli.Session) error {
-	ca, err := certs.NewCA(nil)
+	if err := certs.CheckValidity(c.ValidFor); err != nil {
+		return cli.Usagef("--valid-for: %v", err)
+	}
+	ca, err := certs.NewCAFor(c.ValidFor, nil)
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,8 @@ type serveCommand struct {
 	LogLevel string `oneof:"debug,info,warn,error" default:"info" placeholder:"info" help:"What to log: debug (all), info, warn or error."`
 	Insecure bool   `help:"Start without TLS and access control: whoever reaches a port of this node can issue tokens for anybody, and change the cluster."`
 	cli.Format
+
+	LogFormat string `hidden:"" oneof:"text,json" help:"Deprecated: use --json."`
 }
 
 // Check returns all that is missing or contradicts itself.
@@ -153,7 +155,7 @@ func (c *serveCommand) logger(out *cli.Printer) *slog.Logger {
 	options := &slog.HandlerOptions{Level: map[string]slog.Level{
 		"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError,
 	}[c.LogLevel]}
-	if c.JSON {
+	if c.JSON || c.LogFormat == "json" {
 		return slog.New(slog.NewJSONHandler(out, options))
 	}
 	return slog.New(slog.NewTextHandler(out, options))

@@ -68,11 +68,14 @@ type CA struct {
 }
 
 // NewCA makes a CA that is valid for 10 years. It is only in memory until Write. now is its clock; time.Now if nil.
-func NewCA(now func() time.Time) (*CA, error) {
+func NewCA(now func() time.Time) (*CA, error) { return NewCAFor(10*year, now) }
+
+// NewCAFor is NewCA with another lifetime.
+func NewCAFor(validFor time.Duration, now func() time.Time) (*CA, error) {
 	if now == nil {
 		now = time.Now
 	}
-	t := newTemplate(now(), 10*year)
+	t := newTemplate(now(), validFor)
 	t.Subject = pkix.Name{CommonName: "Keyquorum CA " + rand.Text()[:8]} // so that people can tell a CA from the next one
 	t.IsCA, t.MaxPathLenZero = true, true
 	t.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
