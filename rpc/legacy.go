@@ -25,7 +25,8 @@ func newAliases(services Services, g *guard) aliases {
 	all := make(aliases)
 	for route, procedure := range legacy.Routes {
 		all[string(route)] = alias{procedure, sync.OnceValue(func() http.Handler {
-			opts := []connect.HandlerOption{connect.WithInterceptors(connect.UnaryInterceptorFunc(legacy.NotFound)), options(g)}
+			notFound := connect.WithInterceptors(connect.UnaryInterceptorFunc(legacy.NotFound))
+			opts := []connect.HandlerOption{notFound, options(g)}
 			for _, c := range codecs {
 				opts = append(opts, connect.WithCodec(c.translating(route)))
 			}

@@ -133,7 +133,8 @@ func TestOldRoutesOverGRPC(t *testing.T) {
 		t.Errorf("got %v, %v", res, err)
 	}
 	// Field 2 is the session today: read as that, it would end nothing and report success.
-	_, err = revoke.CallUnary(t.Context(), connect.NewRequest(&oldpb.SubjectRequest{Subject: "ada", ExpectedKeyId: "k"}))
+	_, err = revoke.CallUnary(t.Context(),
+		connect.NewRequest(&oldpb.SubjectRequest{Subject: "ada", ExpectedKeyId: "k"}))
 	if violation, _ := detailOf[*v1.FieldViolation](t, err); violation.GetField() != "expectedKeyId" {
 		t.Errorf("got %v", err)
 	}

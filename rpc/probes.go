@@ -45,7 +45,8 @@ func ProbeHandler(cfg Config) http.Handler {
 }
 
 func newProbes(cfg Config, who access) *probes {
-	gathered := promhttp.HandlerFor(legacy.Metrics(cfg.Registry), promhttp.HandlerOpts{MaxRequestsInFlight: maxGathering})
+	gathered := promhttp.HandlerFor(legacy.Metrics(cfg.Registry),
+		promhttp.HandlerOpts{MaxRequestsInFlight: maxGathering})
 	return &probes{
 		cfg: cfg, access: who, texts: newLimit("probe", maxRefusals), scrapes: newLimit("metrics", maxScrapes),
 		// It buffers the answer, so that a caller that does not read it keeps no other from gathering.

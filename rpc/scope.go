@@ -11,8 +11,8 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// scope returns an error if a valid request exceeds the limits of the caller's API token. Only the node that the caller
-// asks enforces them: it knows the API token, whose limits never change.
+// scope returns an error if a valid request exceeds the limits of the caller's API token. Only the node that the
+// caller asks enforces them: it knows the API token, whose limits never change.
 type scope func(l *fsm.Limits, msg any) error
 
 // scoped adapts the scope of one kind of request, or of all that have the methods of Req.

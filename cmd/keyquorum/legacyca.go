@@ -44,7 +44,7 @@ func (c *legacyNewCA) Run(_ context.Context, s *cli.Session) error {
 		"notAfter":    cli.Time(cert.NotAfter),
 	}
 	return s.Answer(answer, err, func(out *cli.Printer) {
-		out.Printf("Wrote the CA's certificate to %s, and its private key to %s.\n", answer["certificate"], answer["key"])
+		out.Printf("Wrote the CA's certificate to %s, and its key to %s.\n", answer["certificate"], answer["key"])
 		out.Printf("Keep %s secret, and off the nodes.\n", answer["key"])
 	})
 }

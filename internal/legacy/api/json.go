@@ -49,7 +49,9 @@ func decodeIssue(decode Decoder, body []byte, req *v1.IssueRequest, errMixed err
 		}
 		return err
 	}
-	*req = v1.IssueRequest{User: old.GetSubject(), Ttl: old.GetTtl(), Audience: old.GetAudience(), Claims: old.GetClaims()}
+	*req = v1.IssueRequest{
+		User: old.GetSubject(), Ttl: old.GetTtl(), Audience: old.GetAudience(), Claims: old.GetClaims(),
+	}
 	return checkSubject(old.GetSubject())
 }
 
@@ -73,8 +75,8 @@ func decodeInit(decode Decoder, body []byte, req *v1.InitRequest) error {
 	return nil
 }
 
-// AppendJSON is jsoncodec.Append, but repeats the user of a verdict as "subject". Every caller gets it, because old and
-// new requests to verify are identical.
+// AppendJSON is jsoncodec.Append, but repeats the user of a verdict as "subject". Every caller gets it, because
+// old and new requests to verify are identical.
 func AppendJSON(dst []byte, m proto.Message) ([]byte, error) {
 	out, err := jsoncodec.Append(dst, m)
 	if res, ok := m.(*v1.VerifyResponse); !ok || err != nil || res.GetUser() == "" {

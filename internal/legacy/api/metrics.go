@@ -19,7 +19,9 @@ func Metrics(current prometheus.Gatherer) prometheus.Gatherer {
 		for _, f := range families {
 			if name, ok := oldMetrics[f.GetName()]; ok {
 				help := "Deprecated: use " + f.GetName() + "."
-				families = append(families, &dto.MetricFamily{Name: &name, Help: &help, Type: f.Type, Metric: f.GetMetric()})
+				families = append(families, &dto.MetricFamily{
+					Name: &name, Help: &help, Type: f.Type, Metric: f.GetMetric(),
+				})
 			}
 		}
 		return families, err
