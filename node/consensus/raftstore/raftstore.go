@@ -44,7 +44,11 @@ func Open(logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotSt
 	if err := s.follow(newest.Index); err != nil {
 		return nil, nil, err
 	}
-	return &Stable{StableStore: stable}, s, nil
+	last, err := logs.LastIndex()
+	if err != nil {
+		return nil, nil, err
+	}
+	return &Stable{StableStore: stable, empty: last == 0 && newest.Index == 0}, s, nil
 }
 
 // Snapshots is a snapshot store that refuses what was changed on the disk, and that deletes the log if a snapshot from another

@@ -17,8 +17,20 @@ const (
 type Stable struct {
 	raft.StableStore
 
+	empty bool // there was no log entry and no snapshot at Open
+
 	mu   sync.Mutex
 	term *uint64 // of a vote whose candidate is to come
+}
+
+// GetUint64 implements raft.StableStore. Raft bootstraps by saving term 1 and then the first entry, and after a crash
+// between the two it would refuse to bootstrap again. That term is safe to forget: the first election is in term 2.
+func (s *Stable) GetUint64(key []byte) (uint64, error) {
+	value, err := s.StableStore.GetUint64(key)
+	if s.empty && value == 1 && string(key) == "CurrentTerm" {
+		return 0, err
+	}
+	return value, err
 }
 
 // SetUint64 implements raft.StableStore. The term of a vote waits for the candidate.
