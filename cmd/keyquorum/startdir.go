@@ -112,6 +112,9 @@ func (d *startDir) prepare(ctx context.Context, hosts []string, port int) (err e
 		defaults := startState{Format: startFormat, Dir: d.Dir, Hosts: []string{"127.0.0.1"}, Port: defaultPort}
 		err = d.save(defaults.with(hosts, port))
 	}
+	if err == nil && d.state.Cluster == "" {
+		err = d.removeLeftovers()
+	}
 	if err == nil && !d.established() && !cli.HasNode(d.in(firstNode, dataFolder)) {
 		err = d.create(ctx)
 	}
@@ -156,7 +159,7 @@ func (d *startDir) recordCluster(id string) error {
 		return nil
 	}
 	d.state.Cluster = id
-	return errors.Join(d.removeLeftovers(), d.save(d.state))
+	return d.save(d.state)
 }
 
 // create writes the keys and settings that an earlier run has not written.
@@ -177,8 +180,10 @@ func (d *startDir) create(ctx context.Context) error {
 
 // removeLeftovers deletes the temporary files of interrupted runs, which can contain secrets.
 func (d *startDir) removeLeftovers() (err error) {
-	for _, path := range slices.Concat(d.find(plainfile.TempPrefix+"*"), d.find("*/"+plainfile.TempPrefix+"*")) {
-		err = errors.Join(err, os.Remove(path))
+	for _, folder := range []string{"", "*/", "*/" + dataFolder + "/*/"} {
+		for _, path := range d.find(folder + plainfile.TempPrefix + "*") {
+			err = errors.Join(err, os.Remove(path))
+		}
 	}
 	return err
 }
