@@ -23,7 +23,7 @@ COMPOSE  ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compos
 # What has to build for wasip1 too, which keeps what only a real operating system has out of it.
 WASI_PKGS := ./fsm/... ./node/... ./rpc/... ./client/...
 # Where generated code is, and nothing else.
-GENERATED := rpc/gen fsm/testdata/log.binpb
+GENERATED := rpc/gen internal/legacy/api/oldpb internal/legacy/migrate/logpb fsm/testdata/log.binpb
 # The released commit that `make compat` compares with, and where it is checked out.
 RELEASED  ?= 69070c3
 RELEASES  := $(CURDIR)/bin/_released
@@ -122,11 +122,22 @@ chaos-image: image chaos-files
 # The program's cleaner ends when it has cleaned up after it. That of an earlier run is waited for, too.
 await_chaos = while [[ -n "$$(docker ps --quiet --filter label=keyquorum.chaos.cleaner=keyquorum-chaos)" ]]; do sleep 1; done
 
+SCENARIO ?=
+upgrading = $(filter upgrade,$(SCENARIO))
+
+# What test/chaos/upgrade.yml mounts. All nodes begin with the released build.
+.PHONY: chaos-builds
+chaos-builds: build $(OLD)/bin/keyquorum
+	install -D $(OLD)/bin/keyquorum bin/_builds/old
+	install -D bin/keyquorum bin/_builds/new
+	for node in node{1..5} replica; do install -d bin/_builds/$$node; ln -sf ../old bin/_builds/$$node/keyquorum; done
+
 .PHONY: chaos
-chaos: chaos-image ## Break a cluster in containers for DURATION, by SEED, FAULTS or SCENARIO, and judge it; needs docker
+chaos: chaos-image $(if $(upgrading),chaos-builds) ## Break a cluster in containers for DURATION, by SEED, FAULTS or SCENARIO, and judge it; needs docker
 	@mkdir -p bin/chaos
 	@$(await_chaos); status=0; \
-	KEYQUORUM_IMAGE=$(IMAGE) $(COMPOSE) -p keyquorum-chaos -f test/chaos/compose.yml run --rm chaos || status=$$?; \
+	KEYQUORUM_IMAGE=$(IMAGE) $(COMPOSE) -p keyquorum-chaos -f test/chaos/compose.yml \
+	  $(if $(upgrading),-f test/chaos/upgrade.yml) run --rm chaos || status=$$?; \
 	$(await_chaos); exit $$status
 
 .PHONY: browser-test
@@ -244,7 +255,8 @@ wasip1: ## Build what has to run on wasip1
 ##@ Protos
 
 # $(call generate,DIR) generates the code for the RPCs, and compiles log.proto for the tests of fsm.
-generate = PATH="$(TOOLS):$$PATH" $(BUF) generate rpc/proto --output $(1) && mkdir -p $(1)/fsm/testdata && \
+generate = PATH="$(TOOLS):$$PATH" $(BUF) generate rpc/proto --output $(1) && \
+	PATH="$(TOOLS):$$PATH" $(BUF) generate internal/legacy/proto --output $(1) && mkdir -p $(1)/fsm/testdata && \
 	$(BUF) build fsm/proto --as-file-descriptor-set --exclude-source-info --output $(1)/fsm/testdata/log.binpb
 
 .PHONY: generate

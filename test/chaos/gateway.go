@@ -27,9 +27,7 @@ func startGateway(ctx context.Context, address string, cfg client.Config) (*gate
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, err error) {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 	}
-	g := &gateway{proxy, exec.CommandContext(context.WithoutCancel(ctx), "/keyquorum", "gateway",
-		"--listen", address, "--addr", strings.Join(cfg.Addrs, ","),
-		"--tls-ca", cfg.CAFile, "--tls-cert", cfg.CertFile, "--tls-key", cfg.KeyFile)}
+	g := &gateway{proxy, command(context.WithoutCancel(ctx), cfg, "gateway", "--listen", address)}
 	var log strings.Builder
 	g.process.Stderr = &log
 	if err := g.process.Start(); err != nil {
@@ -44,6 +42,12 @@ func startGateway(ctx context.Context, address string, cfg client.Config) (*gate
 	}
 	g.Close()
 	return nil, fmt.Errorf("the gateway did not start: %s", &log)
+}
+
+// command returns a keyquorum command with the nodes and credentials of cfg.
+func command(ctx context.Context, cfg client.Config, args ...string) *exec.Cmd {
+	return exec.CommandContext(ctx, "/keyquorum", append(args, "--addr", strings.Join(cfg.Addrs, ","),
+		"--tls-ca", cfg.CAFile, "--tls-cert", cfg.CertFile, "--tls-key", cfg.KeyFile)...)
 }
 
 // Close stops the process, which gives up its lease.

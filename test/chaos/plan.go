@@ -59,6 +59,7 @@ type act struct {
 
 // scenarios are named schedules. Each act begins when the cluster has recovered from the previous one.
 var scenarios = map[string][]act{
+	"upgrade":         upgradeActs,
 	"region-lost":     {{"kill", "region", 20 * time.Second}, {"cut", "region", 20 * time.Second}},
 	"leader-flapping": slices.Repeat([]act{{"kill", "leader", time.Second}, {"pause", "leader", 3 * time.Second}}, 4),
 	"rolling-restart": slices.Repeat([]act{{"stop", "next", time.Second}}, 6),
@@ -106,7 +107,8 @@ func choose(o options, allowed func(fault) bool) (steps []step, err error) {
 const random = "random"
 
 func faultNamed(name string) (fault, error) {
-	i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
+	known := slices.Concat(faults, upgradeFaults)
+	i := slices.IndexFunc(known, func(f fault) bool { return f.name == name })
 	if i < 0 {
 		var all []string
 		for _, f := range faults {
@@ -114,7 +116,7 @@ func faultNamed(name string) (fault, error) {
 		}
 		return fault{}, fmt.Errorf("there is no fault %q: there are %s", name, strings.Join(all, ", "))
 	}
-	return faults[i], nil
+	return known[i], nil
 }
 
 // targets returns the nodes that a step is for now. It returns none if a region would include a majority of the voters. turn

@@ -188,6 +188,11 @@ func (r *run) prepare(ctx context.Context) error {
 			return err
 		}
 	}
+	if r.scenario == "upgrade" { // the old build does not wait until all nodes know the intruder's API token
+		if err := pause(ctx, r.rules.MaxStaleness); err != nil {
+			return err
+		}
+	}
 	r.began = time.Now()
 	r.report.Started, r.report.Version = r.began, r.nodes[0].member().GetVersion()
 	for _, n := range r.nodes {

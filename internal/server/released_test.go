@@ -1,0 +1,94 @@
+package server_test
+
+import (
+	"archive/zip"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// test/compat/datadir/write says what the directories hold.
+func TestDataDirectoriesOfReleasedFormatsOpenWhole(t *testing.T) {
+	for format := 1; format <= fsm.NewestFormat; format++ {
+		name := "format-" + strconv.Itoa(format)
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := unpack(t, "../../test/compat/datadir/"+name+".zip")
+			read := func(name string) string {
+				text, err := os.ReadFile(filepath.Join(dir, name))
+				if err != nil {
+					t.Error(err)
+				}
+				return strings.TrimSpace(string(text))
+			}
+			keyring, err := seal.File(filepath.Join(dir, "keyring")).Load(t.Context())
+			written, invalid := strconv.ParseInt(read("time"), 10, 64)
+			if err := errors.Join(err, invalid); err != nil {
+				t.Fatal(err)
+			}
+			const auditFile = "data/audit/00000000000000000001.jsonl"
+			records, age := read(auditFile), time.Since(time.Unix(written, 0).Add(time.Minute))
+			cfg := testServer(filepath.Join(dir, "data"), keyring, t.Output())
+			cfg.Node.Wall = func() time.Time { return time.Now().Add(-age) }
+
+			runServer(t, cfg, func(ctx context.Context, s *server.Server) {
+				for end, poll := time.Now().Add(time.Minute), time.Tick(time.Millisecond); s.Ready() != nil; <-poll {
+					if time.Now().After(end) {
+						t.Error(s.Ready())
+						return
+					}
+				}
+				for file, want := range map[string]v1.VerifyResponse_Reason{
+					"valid": v1.VerifyResponse_NONE, "revoked": v1.VerifyResponse_KEY_NOT_FOUND,
+				} {
+					for i, token := range strings.Split(read(file), "\n") {
+						res, err := s.Services.Tokens.Verify(ctx, &v1.VerifyRequest{Token: token})
+						if err != nil || res.GetReason() != want {
+							t.Errorf("%s token %d: %v, %v", file, i+1, res.GetReason(), err)
+						}
+					}
+				}
+				v := s.View()
+				if v.Format() != format || v.Settings().DefaultTTL != 2*time.Hour || len(v.APITokens()) != 2 {
+					t.Errorf("format %d, %d API tokens, settings %+v", v.Format(), len(v.APITokens()), v.Settings())
+				}
+				if _, err := s.Services.Tokens.Issue(ctx, &v1.IssueRequest{User: "carol"}); err != nil {
+					t.Error(err)
+				}
+			})
+			if added, kept := strings.CutPrefix(read(auditFile), records); !kept || !strings.Contains(added, "carol") {
+				t.Errorf("the audit file was not continued:\n%s", added)
+			}
+		})
+	}
+}
+
+// unpack returns a private directory with the files of an archive.
+func unpack(t *testing.T, archive string) string {
+	t.Helper()
+	files, err := zip.OpenReader(archive)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer files.Close()
+	dir := t.TempDir()
+	err = os.CopyFS(dir, files)
+	for _, f := range files.File {
+		err = errors.Join(err, os.Chmod(filepath.Join(dir, f.Name), f.Mode()&fs.ModePerm))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}

@@ -1,0 +1,34 @@
+// Command app is a service written against commit 69070c3. It is built with that commit's client, and with today's.
+package main
+
+import (
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+
+	"github.com/keyquorum/keyquorum/client"
+)
+
+func main() {
+	kq, err := client.New(client.FromEnv())
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer kq.Close()
+	http.HandleFunc("/issue/{user}", func(w http.ResponseWriter, r *http.Request) {
+		token, err := kq.Issue(r.Context(), r.PathValue("user"), nil)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		fmt.Fprint(w, token.Reveal())
+	})
+	http.HandleFunc("/revoke/{user}", func(w http.ResponseWriter, r *http.Request) {
+		if err := kq.RevokeUser(r.Context(), r.PathValue("user")); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+	})
+	http.Handle("/auth", kq.Require(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	log.Print(http.ListenAndServe(os.Args[1], nil))
+}
