@@ -18,6 +18,8 @@ type migrateCommand struct {
 	Keyring string `placeholder:"KEYRING" help:"The cluster's master keyring, as for serve. Required."`
 	DryRun  bool   `percall:"" help:"Change nothing: show where the node's log ends, and whether it can be converted."`
 
+	MostUpToDate bool `percall:"" help:"Required in a cluster: confirms that you convert only this node, and that its log is the most up-to-date among a majority of the voters."`
+
 	cli.Format
 }
 
@@ -39,7 +41,7 @@ func (c *migrateCommand) Run(ctx context.Context, s *cli.Session) error {
 	var warnings bytes.Buffer
 	p := startProgress(s, "Converting the data directory")
 	r, err := migrate.Migration{
-		Dir: c.DataDir, Keyring: keyring, Now: time.Now(), DryRun: c.DryRun,
+		Dir: c.DataDir, Keyring: keyring, Now: time.Now(), DryRun: c.DryRun, MostUpToDate: c.MostUpToDate,
 		Logger: slog.New(slog.NewTextHandler(&warnings, nil)),
 	}.Run(ctx)
 	p.Stop()
@@ -71,7 +73,7 @@ func (c *migrateCommand) advise(out *cli.Printer, r migrate.Result) {
 	default:
 		out.Printf("%s needs no migration. Nothing was changed.\n", c.DataDir)
 	}
-	if r.Summary != nil && (len(r.Voters) != 1 || r.Voters[0] != r.Node) {
+	if r.Summary != nil && !r.SoleVoter() {
 		out.Paragraph("Migrate only one node: among at least %d of the voters, all stopped, the one whose last entry "+
 			"has the highest term, and then the highest index. Any other node may lack revocations. "+
 			"See docs/MIGRATING.md.", len(r.Voters)/2+1)

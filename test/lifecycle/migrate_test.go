@@ -106,7 +106,7 @@ func (s *oldSite) kill(names ...string) {
 
 func (s *oldSite) awaitSnapshot(name string) {
 	e2e.Await(s.t, "a snapshot", func() bool {
-		found, _ := filepath.Glob(filepath.Join(s.dir, name, "data/snapshots/*[0-9]"))
+		found, _ := filepath.Glob(filepath.Join(s.dir, name, "data", "snapshots", "*[0-9]"))
 		return len(found) > 0
 	})
 }
@@ -152,7 +152,7 @@ func (s *oldSite) killMigration(name, path string) {
 			}
 		}
 	}()
-	s.t.Logf("at %s: %v", path, s.command(ctx, "", "migrate", "--config", name+".yaml").Run())
+	s.t.Logf("at %s: %v", path, s.command(ctx, "", "migrate", "--config", name+".yaml", "--most-up-to-date").Run())
 }
 
 // The leader is lost, and one of the two survivors has missed the last revocations.
@@ -179,13 +179,14 @@ func TestMigrateAClusterOf1cfdf08(t *testing.T) {
 	s.binary = e2e.Binary(t)
 	for _, name := range all {
 		s.refuses("serve", "--config", name+".yaml")
+		s.refuses("migrate", "--config", name+".yaml") // each would become a cluster of its own
 		s.refuses("backup", "create", "--data-dir", name+"/data", "--keyring", name+"/keyring")
 	}
 	chosen := s.mostUpToDate("n3", "n2")
 	for _, path := range []string{"migrating", "migrating/raft.db", "before-migration", "before-migration/raft.db"} {
 		s.killMigration(chosen, path)
 	}
-	s.run("", "migrate", "--data-dir", chosen+"/data", "--keyring", chosen+"/keyring")
+	s.run("", "migrate", "--data-dir", chosen+"/data", "--keyring", chosen+"/keyring", "--most-up-to-date")
 	for _, name := range all {
 		if name != chosen {
 			s.check(os.RemoveAll(filepath.Join(s.dir, name, "data")))

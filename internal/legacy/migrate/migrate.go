@@ -29,6 +29,8 @@ type Migration struct {
 	Now time.Time
 	// DryRun converts in memory only.
 	DryRun bool
+	// MostUpToDate confirms that this is the one node of its cluster to convert. A sole voter does not need it.
+	MostUpToDate bool
 	// Logger is told of damaged or missing audit files. It can be nil.
 	Logger *slog.Logger
 }
@@ -54,6 +56,9 @@ type Summary struct {
 	Users     int    `json:"users"`
 	APITokens int    `json:"apiTokens"`
 }
+
+// SoleVoter reports whether the node's log has every committed entry, because no other node votes.
+func (s *Summary) SoleVoter() bool { return len(s.Voters) == 1 && s.Voters[0] == s.Node }
 
 // Run migrates the directory, or finishes an interrupted migration. A directory of a later version is left as it is.
 // The result can have a Summary even if there is an error.
@@ -101,6 +106,11 @@ func (m Migration) begin(ctx context.Context) (*Summary, error) {
 	summary := &Summary{
 		Node: old.name(d.ID()), Cluster: old.head.ClusterId, Voters: old.voters(),
 		LastTerm: old.term, LastIndex: old.index, Users: len(old.users), APITokens: len(old.head.ApiTokens),
+	}
+	if !m.DryRun && !m.MostUpToDate && !summary.SoleVoter() {
+		return summary, fmt.Errorf(`%s belongs to a cluster and may lack revocations, so nothing was changed: `+
+			`compare the voters with "keyquorum migrate --dry-run", then convert only one, with --most-up-to-date `+
+			`(see docs/MIGRATING.md)`, summary.Node)
 	}
 	if err := m.replace(old.state); err != nil {
 		return summary, fmt.Errorf("data directory %s: %w", m.Dir, err)
