@@ -94,15 +94,8 @@ func (c *recordsCommand) Run(ctx context.Context, s *cli.Session) error {
 		if c.Follow && ctx.Err() != nil {
 			return nil //nolint:nilerr // the user has ended it
 		}
-		for _, r := range page.GetRecords() {
-			warnOfGap(s, req.GetFrom(), r.GetSequence()-1)
-			req.From = r.GetSequence() + 1
-			if !c.filter.matches(r) {
-				continue
-			}
-			if err := s.Answer(r, nil, func(out *cli.Printer) { out.Printf("%s\n", auditLine(r)) }); err != nil {
-				return err
-			}
+		if err == nil {
+			err = c.printPage(s, req, page.GetRecords())
 		}
 		if err != nil || s.Out.Err() != nil {
 			return err
@@ -115,6 +108,21 @@ func (c *recordsCommand) Run(ctx context.Context, s *cli.Session) error {
 			return nil // the user has ended it
 		}
 	}
+}
+
+// printPage prints the records that match the filter, and moves req past all of them.
+func (c *recordsCommand) printPage(s *cli.Session, req *v1.AuditServiceListRequest, records []*v1.AuditRecord) error {
+	for _, r := range records {
+		warnOfGap(s, req.GetFrom(), r.GetSequence()-1)
+		req.From = r.GetSequence() + 1
+		if !c.filter.matches(r) {
+			continue
+		}
+		if err := s.Answer(r, nil, func(out *cli.Printer) { out.Printf("%s\n", auditLine(r)) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // auditLine returns a record as a line of text.

@@ -134,7 +134,7 @@ func writeOutput(path string, write func(io.Writer) error) error {
 	if err != nil {
 		return fmt.Errorf("--output: %w", err)
 	}
-	defer os.Remove(f.Name())
+	defer func() { _ = os.Remove(f.Name()) }()
 	if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -32,7 +31,7 @@ var upgradeActs = slices.Concat(
 // restartedAs points the link that a node starts at another build, and restarts the node.
 func restartedAs(build string) func(context.Context, target) (effect, error) {
 	return func(ctx context.Context, t target) (effect, error) {
-		link, before := filepath.Join("/builds", t.service(), "keyquorum"), t.member().GetVersion()
+		link, before := "/builds/"+t.service()+"/keyquorum", t.member().GetVersion()
 		if t.Path != link {
 			return effect{}, errors.New(`this cluster cannot change its build: run "make chaos SCENARIO=upgrade"`)
 		}

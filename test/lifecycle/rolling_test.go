@@ -83,7 +83,9 @@ func TestRollingUpgradeFrom69070c3(t *testing.T) {
 	}
 }
 
-func installBinary(n *e2e.Node, binary string) { n.Setup = fmt.Sprintf(`shift; set -- %q "$@"`, binary) }
+func installBinary(n *e2e.Node, binary string) {
+	n.Setup = fmt.Sprintf(`shift; set -- %q "$@"`, binary)
+}
 
 func (r *rollout) must(g *generation, args ...string) string {
 	r.t.Helper()
