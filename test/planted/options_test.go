@@ -14,7 +14,6 @@ func revoking(faults ...sim.Fault) sim.Options { return sim.Options{Faults: faul
 // simulation. The checks are always the same.
 var options = map[string]sim.Options{
 	"age-from-a-clock-that-stops":             only(sim.Pause),
-	"answer-before-commit":                    only(sim.Pause),
 	"back-off-after-a-return":                 only(sim.CleanReturn),
 	"log-not-kept-for-a-follower":             only(sim.SlowSnapshot),
 	"tick-before-catching-up":                 only(sim.SlowSnapshot),
@@ -46,6 +45,7 @@ var options = map[string]sim.Options{
 // tests has the tests that find a fault for which the simulation would need too many seeds: the folder of the package, and the test's name.
 var tests = map[string][2]string{
 	"age-before-state":           {"node/leases", "TestAnAnswerIsAboutOneState"},
+	"answer-before-commit":       {"node/freshness", "TestAllQuestionsOfAFailedTickGetItsError"},
 	"callers-hold":               {"node/leases", "TestARevocationWaitsUntilCallersAcknowledgeIt"},
 	"clock-after-call":           {"client", "TestALeaseEnds"},
 	"commit-index-not-lowered":   {"node/consensus/raftnet", "TestOnlyEntriesThatTheLeaderHasSentAreCommitted"},
