@@ -467,6 +467,10 @@ func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 		}
 		_ = syscall.Kill(r.pid, syscall.SIGSTOP)
 		defer syscall.Kill(r.pid, syscall.SIGCONT)
+		e2e.Await(t, "all threads of the gateway to stop", func() bool {
+			pid, _ := syscall.Wait4(r.pid, nil, syscall.WUNTRACED|syscall.WNOHANG, nil)
+			return pid == r.pid
+		})
 		r.client.Timeout = 15 * time.Second
 		if got := status(); got == 200 {
 			t.Error("the application gets requests that the gateway has not judged")
