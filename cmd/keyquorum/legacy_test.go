@@ -43,3 +43,11 @@ func TestOldLogFormat(t *testing.T) {
 	serve.logger(new(shell).session(&log, &log).Err).Info("started")
 	wants(t, log.String(), `"msg":"started"`)
 }
+
+func TestOldCommandLetsAnIssuerRevoke(t *testing.T) {
+	ca, sh := t.TempDir(), &shell{t: t}
+	sh.must(0, "ca", "init", ca)
+	for role, want := range map[string]string{"issuer": `["issuer","revoker"]`, "verifier": `["verifier"]`} {
+		wants(t, sh.must(0, "ca", "issue-client", ca, role, "--role", role, "--json").out, want)
+	}
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/certs"
+	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
 )
 
 type legacyCA struct {
@@ -78,4 +79,6 @@ type legacyClientCert struct {
 	Role []string `percall:"" oneof:"verifier,issuer,revoker,viewer,operator,auditor" placeholder:"ROLE"`
 }
 
-func (c *legacyClientCert) Check() []string { return c.check(nil, c.Role) }
+func (c *legacyClientCert) Check() []string {
+	return c.check(nil, legacy.WithRevoker(c.Role, "issuer", "revoker"))
+}

@@ -5,6 +5,7 @@ package api
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -60,6 +61,7 @@ func (Route) Request(decode Decoder, body []byte, into proto.Message) (err error
 		req.User, err = subject(decode, body)
 	case *v1.CreateAPITokenRequest:
 		err = decode(body, req)
+		req.Roles = WithRevoker(req.GetRoles(), v1.APIToken_ISSUER, v1.APIToken_REVOKER)
 		if req.GetTtl() == nil {
 			req.NeverExpires = true
 		}
@@ -67,6 +69,14 @@ func (Route) Request(decode Decoder, body []byte, into proto.Message) (err error
 		err = decode(body, into)
 	}
 	return err
+}
+
+// WithRevoker returns today's roles for those of 1cfdf08, where an issuer could also revoke and rotate.
+func WithRevoker[Role comparable](roles []Role, issuer, revoker Role) []Role {
+	if slices.Contains(roles, issuer) && !slices.Contains(roles, revoker) {
+		return append(slices.Clip(roles), revoker)
+	}
+	return roles
 }
 
 func subject(decode Decoder, body []byte) (string, error) {
