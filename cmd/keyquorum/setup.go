@@ -93,17 +93,34 @@ func (c *setupCommand) Run(ctx context.Context, s *cli.Session) (err error) {
 	if len(existing) > 0 && len(added) == len(nodes) {
 		return fmt.Errorf("%s has the nodes of a cluster, and no --node names one of them: name one as well, for the new nodes to find it", c.Dir)
 	}
-	if err := c.makeFolders(nodes); err != nil {
-		return err
-	}
 	var updated []string
-	if len(existing) > 0 && len(added) > 0 {
-		if updated, err = c.updateAddresses(); err != nil {
-			return err
-		}
+	if len(existing) > 0 && len(added) > 0 || exists(c.in(growingFile)) {
+		updated, err = c.grow(nodes)
+	} else {
+		err = c.makeFolders(nodes)
+	}
+	if err != nil {
+		return err
 	}
 	answer := map[string]string{"dir": c.Dir, "config": c.in(operatorFolder, clientFile)}
 	return s.Answer(answer, nil, func(out *cli.Printer) { c.explain(out, added, updated) })
+}
+
+// growingFile exists while nodes are being added, so that the next run updates the addresses if this one does not.
+const growingFile = ".adding-nodes"
+
+// grow adds the missing nodes to an existing cluster, and returns the clients' updated files.
+func (c *setupCommand) grow(nodes []setupNode) (updated []string, err error) {
+	if err := plainfile.Replace(c.in(growingFile), nil); err != nil {
+		return nil, err
+	}
+	if err := c.makeFolders(nodes); err != nil {
+		return nil, err
+	}
+	if updated, err = c.updateAddresses(); err != nil {
+		return nil, err
+	}
+	return updated, os.Remove(c.in(growingFile))
 }
 
 // find returns the paths in the folder that match a pattern.
@@ -304,22 +321,31 @@ type setupFile struct {
 
 // write creates a folder with a certificate, its key, the CA's certificate and other files.
 func (c *setupCommand) write(dir string, ca *certs.CA, request certs.Request, more ...setupFile) error {
-	leaf, err := ca.Issue(request)
-	if err == nil {
-		err = plainfile.MakeDir(dir)
-	}
-	if err == nil {
-		err = c.removeLoneKey(dir, leafKey, leafCert, certs.CACertFile)
-	}
-	if err == nil {
-		err = c.unlessKept(leaf.Write(filepath.Join(dir, leafCert), filepath.Join(dir, leafKey)))
-	}
+	err := c.writeLeaf(dir, ca, request)
 	for _, f := range append([]setupFile{{certs.CACertFile, certs.EncodeCertificate(ca.Certificate())}}, more...) {
 		if err == nil {
 			err = c.unlessKept(plainfile.WriteNew(filepath.Join(dir, f.name), f.text, 0o600))
 		}
 	}
 	return err
+}
+
+// writeLeaf creates a certificate and its key. It looks for an existing one first: a CA in its last year issues none.
+func (c *setupCommand) writeLeaf(dir string, ca *certs.CA, request certs.Request) error {
+	if c.IfMissing && exists(filepath.Join(dir, leafCert)) {
+		return nil
+	}
+	leaf, err := ca.Issue(request)
+	if err != nil {
+		return err
+	}
+	if err := plainfile.MakeDir(dir); err != nil {
+		return err
+	}
+	if err := c.removeLoneKey(dir, leafKey, leafCert, certs.CACertFile); err != nil {
+		return err
+	}
+	return c.unlessKept(leaf.Write(filepath.Join(dir, leafCert), filepath.Join(dir, leafKey)))
 }
 
 // serveSettings returns the settings file that a node starts with.
@@ -353,6 +379,9 @@ func (c *setupCommand) explain(out *cli.Printer, nodes []setupNode, updated []st
 	}
 	if len(nodes) == 0 {
 		out.Printf("Nothing is missing in %s.\n", c.Dir)
+		for _, path := range updated {
+			out.Printf("%s now lists all nodes; update any copies.\n", path)
+		}
 		return
 	}
 	out.Printf("%s has a folder for each node and one for the operator.\n", c.Dir)

@@ -61,7 +61,7 @@ func (n setupNode) at(host string, offset int) string {
 	return net.JoinHostPort(host, strconv.Itoa(n.port+offset))
 }
 
-// network returns the node's settings that depend on its hosts and ports.
+// network returns the node's settings that depend on its hosts and ports. The listeners come first, by offset.
 func (n setupNode) network() [][2]string {
 	listen := "0.0.0.0"
 	switch ip, _ := netip.ParseAddr(n.hosts[0]); {
@@ -76,6 +76,17 @@ func (n setupNode) network() [][2]string {
 		{"gossip-listen", n.at(listen, gossipPort)},
 		{"probe-listen", n.at("127.0.0.1", probePort)},
 		{"advertise", n.hosts[0]},
+	}
+}
+
+// setPorts writes the node's ports to its settings, and keeps the interfaces that the operator has chosen.
+func (n setupNode) setPorts(file *settingsFile) {
+	for offset, setting := range n.network()[:probePort+1] {
+		name, address := setting[0], setting[1]
+		if host, _, err := net.SplitHostPort(file.get(name)); err == nil {
+			address = n.at(host, offset)
+		}
+		file.set(name, address)
 	}
 }
 
@@ -137,7 +148,11 @@ func (c *setupCommand) plannedNodes() ([]setupNode, error) {
 	if !started && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if started && len(c.Node) == 0 && len(c.Client) > 0 { // adding a client does not grow the cluster
+	// Adding a client does not grow the cluster, and other machines could not reach the default nodes.
+	if started && len(c.Node) == 0 && (len(c.Client) > 0 || state.node().exposed()) {
+		if !exists(c.in(firstNode, serveSettings)) {
+			existing = append(existing, state.node())
+		}
 		return existing, nil
 	}
 	if started && slices.ContainsFunc(nodes, setupNode.exposed) && isLoopbackHost(state.Hosts[0]) {

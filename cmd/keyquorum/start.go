@@ -76,11 +76,11 @@ func (c *startCommand) Run(ctx context.Context, s *cli.Session) (err error) {
 	if err != nil {
 		return err
 	}
+	c.log = serve.logger(s.Err)
+	dir.renew(c.log) // also if the data is lost: the recovery needs valid certificates
 	if err := dir.checkIntact(serve); err != nil {
 		return err
 	}
-	c.log = serve.logger(s.Err)
-	dir.renew(c.log)
 	m, err := serve.open(ctx, s, c.log)
 	if isListenError(err) {
 		return fmt.Errorf("%w: choose other ports with --port", err)
@@ -189,6 +189,7 @@ Give your application the variables in %[3]s. To try them in a shell:
 To manage the cluster:
   %[4]s status --config %[5]s
 
-Keep %[6]s secret, and back up its folder root: it has the keyring and the CA's key.
+Keep %[6]s secret: it has the keyring and the CA's key.
+Back it up without n1/data: see docs/BACKUP.md.
 `, a.Addr, a.ClusterID, env, cli.Invoked(), config, a.Dir)
 }

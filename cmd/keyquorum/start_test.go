@@ -130,13 +130,13 @@ func TestStartRenewsCertificatesWhileItHasTheCAKey(t *testing.T) {
 		}
 		runAfter := func(stopped time.Duration) {
 			time.Sleep(stopped)
-			ctx, stop := context.WithTimeout(t.Context(), 2*day)
+			ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer stop()
 			d.keepRenewing(ctx, log)
 		}
 		runAfter(240 * day)
 		check(0)
-		runAfter(0)
+		runAfter(4 * day)
 		check(2)
 
 		key, aside := d.in(rootFolder, certs.CAKeyFile), d.in("aside")
@@ -145,7 +145,10 @@ func TestStartRenewsCertificatesWhileItHasTheCAKey(t *testing.T) {
 		}
 		runAfter(300 * day)
 		check(2)
-		wants(t, logged.String(), "ca.key is missing")
+		runAfter(0)
+		if got := strings.Count(logged.String(), "ca.key is missing"); got != 2 {
+			t.Errorf("%d warnings, want one for each certificate:\n%s", got, logged)
+		}
 		if err := os.Rename(aside, key); err != nil {
 			t.Fatal(err)
 		}
@@ -190,4 +193,106 @@ func TestSetupAddsLocalNodesWithoutFoundingAgain(t *testing.T) {
 	}
 	wants(t, textAt(t, dir, "n2", serveSettings), `join: "127.0.0.1:7402,127.0.0.1:7422,127.0.0.1:7432"`)
 	wants(t, textAt(t, dir, operatorFolder, clientFile), `addr: "127.0.0.1:7400,127.0.0.1:7420,127.0.0.1:7430"`)
+}
+
+// damage makes a settings file unreadable, so that a command stops there.
+func damage(t *testing.T, path string) (repair func()) {
+	t.Helper()
+	write := func(text string) {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	before := textAt(t, path)
+	write("[")
+	return func() { write(before) }
+}
+
+func TestStartFinishesAnInterruptedChangeOfHost(t *testing.T) {
+	for want, hosts := range map[string][]string{"new.test": nil, "old.test": {"old.test"}} {
+		d := preparedDir(t, t.TempDir(), 8400, "old.test")
+		repair := damage(t, d.in(operatorFolder, clientFile))
+		if d.prepare(t.Context(), []string{"new.test"}, 0) == nil {
+			t.Fatal("the change was not interrupted")
+		}
+		repair()
+		d = preparedDir(t, d.Dir, 0, hosts...)
+		wants(t, textAt(t, d.Dir, operatorFolder, clientFile), want+":8400")
+		wants(t, textAt(t, d.Dir, firstNode, serveSettings), `advertise: "`+want)
+		if err := d.checkHosts(d.state.node()); err != nil || d.state.Pending != nil {
+			t.Errorf("%+v: %v", d.state, err)
+		}
+	}
+}
+
+func TestStartForgetsARefusedHost(t *testing.T) {
+	d := preparedDir(t, t.TempDir(), 8400, "old.test")
+	if err := os.Remove(d.in(rootFolder, certs.CAKeyFile)); err != nil {
+		t.Fatal(err)
+	}
+	if d.changeAddress([]string{"new.test"}, 0) == nil {
+		t.Fatal("the host was changed without a certificate")
+	}
+	if state, err := readStartState(d.in(startFile)); err != nil || state.Pending != nil {
+		t.Errorf("%+v: %v", state, err)
+	}
+}
+
+func TestStartKeepsTheInterfacesWhenThePortChanges(t *testing.T) {
+	d := preparedDir(t, t.TempDir(), 8400, "a.test")
+	settings := d.in(firstNode, serveSettings)
+	if err := updateSettingsFile(settings, [2]string{"raft-listen", "[::1]:8401"}); err != nil {
+		t.Fatal(err)
+	}
+	preparedDir(t, d.Dir, 9400)
+	wants(t, textAt(t, settings), `"0.0.0.0:9400"`, `raft-listen: "[::1]:9401"`, `"127.0.0.1:9403"`)
+}
+
+func TestSetupFinishesAnInterruptedGrowth(t *testing.T) {
+	d, sh := preparedDir(t, t.TempDir(), 8400, "a.test"), &shell{t: t}
+	grow := []string{"setup", d.Dir, "--if-missing", "--node", "n1=a.test", "--node", "n2=b.test"}
+	repair := damage(t, d.in(operatorFolder, clientFile))
+	sh.must(1, grow...)
+	repair()
+	wants(t, sh.must(0, grow...).out, "now lists all nodes")
+	wants(t, textAt(t, d.Dir, operatorFolder, clientFile), `addr: "a.test:8400,b.test:8400"`)
+	if out := sh.must(0, grow...).out; strings.Contains(out, "now lists") {
+		t.Error(out)
+	}
+}
+
+func TestSetupAddsNoLoopbackNodesToAnExposedOne(t *testing.T) {
+	for _, lost := range []string{operatorFolder, "n1/serve.yaml"} {
+		d, sh := preparedDir(t, t.TempDir(), 8400, "a.test"), &shell{t: t}
+		if err := os.RemoveAll(d.in(lost)); err != nil {
+			t.Fatal(err)
+		}
+		sh.must(0, "setup", d.Dir, "--if-missing")
+		wants(t, textAt(t, d.Dir, operatorFolder, clientFile), `addr: "a.test:8400"`)
+		wants(t, textAt(t, d.Dir, firstNode, serveSettings), `join: "a.test:8402"`)
+	}
+}
+
+func TestSetupRestoresSettingsInTheLastYearOfTheCA(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := preparedDir(t, t.TempDir(), 8400)
+		time.Sleep(3500 * 24 * time.Hour)
+		settings := d.in(firstNode, serveSettings)
+		if err := errors.Join(os.Remove(settings), d.makeFolders([]setupNode{d.state.node()})); err != nil {
+			t.Fatal(err)
+		}
+		wants(t, textAt(t, settings), "127.0.0.1:8400")
+	})
+}
+
+func TestStartRenewsCertificatesForARecovery(t *testing.T) {
+	port := busyPort(t)
+	synctest.Test(t, func(t *testing.T) {
+		d, sh := preparedDir(t, t.TempDir(), port), &shell{t: t}
+		if err := d.recordCluster("c1"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(400 * 24 * time.Hour)
+		wants(t, sh.must(1, "start", d.Dir).errors, "renewed a certificate", "data is missing")
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/certs"
@@ -36,6 +37,13 @@ type startState struct {
 	Port  int      `json:"port"`
 	// Cluster is empty until the first run is complete.
 	Cluster string `json:"cluster,omitempty"`
+	// Pending is set while the other files are being changed to it.
+	Pending *startAddress `json:"pending,omitempty"`
+}
+
+type startAddress struct {
+	Hosts []string `json:"hosts"`
+	Port  int      `json:"port"`
 }
 
 // with returns the state with the hosts and the port, where they are given.
@@ -57,8 +65,9 @@ func (s startState) node() setupNode {
 type startDir struct {
 	setupCommand
 
-	lock  *os.File
-	state startState
+	lock   *os.File
+	state  startState
+	warned time.Time // of a failed renewal
 }
 
 func lockStartDir(path string) (*startDir, error) {
@@ -115,7 +124,7 @@ func (d *startDir) prepare(ctx context.Context, hosts []string, port int) (err e
 	if err == nil && d.state.Cluster == "" {
 		err = d.removeLeftovers()
 	}
-	if err == nil && !d.established() && !cli.HasNode(d.in(firstNode, dataFolder)) {
+	if err == nil && d.state.Pending == nil && !d.established() && !cli.HasNode(d.in(firstNode, dataFolder)) {
 		err = d.create(ctx)
 	}
 	if err != nil {
@@ -128,7 +137,12 @@ func (d *startDir) prepare(ctx context.Context, hosts []string, port int) (err e
 	if err := d.followFolder(); err != nil {
 		return err
 	}
-	return d.changeAddress(d.state.with(hosts, port))
+	if pending := d.state.Pending; pending != nil {
+		if err := d.changeAddress(pending.Hosts, pending.Port); err != nil {
+			return err
+		}
+	}
+	return d.changeAddress(hosts, port)
 }
 
 func readStartState(path string) (state startState, err error) {
@@ -231,17 +245,35 @@ func (d *startDir) followFolder() error {
 	return d.save(d.state)
 }
 
-// changeAddress updates the certificate and all settings for other hosts or ports. It saves the state last, so the
-// same command finishes an interrupted change.
-func (d *startDir) changeAddress(next startState) error {
-	if slices.Equal(next.Hosts, d.state.Hosts) && next.Port == d.state.Port {
+// changeAddress updates the certificate and all settings for other hosts or ports. It records the change first, so
+// that the next run finishes it, whatever its flags.
+func (d *startDir) changeAddress(hosts []string, port int) error {
+	d.state.Pending = nil
+	before, next := d.state, d.state.with(hosts, port)
+	sameHosts := slices.Equal(next.Hosts, before.Hosts)
+	if sameHosts && next.Port == before.Port {
 		return nil
 	}
-	n := next.node()
-	if _, err := d.renewCertificate(firstNode, n.hosts...); err != nil && d.checkHosts(n) != nil {
-		return fmt.Errorf("--host: the node needs a new certificate: %w", err)
+	settings, err := readSettingsFile(d.in(firstNode, serveSettings))
+	if err != nil {
+		return err
 	}
-	if err := updateSettingsFile(d.in(firstNode, serveSettings), n.network()...); err != nil {
+	d.state.Pending = &startAddress{Hosts: next.Hosts, Port: next.Port}
+	if err := d.save(d.state); err != nil {
+		return err
+	}
+	n := next.node()
+	if !sameHosts {
+		if _, err := d.renewCertificate(firstNode, n.hosts...); err != nil && d.checkHosts(n) != nil {
+			return errors.Join(fmt.Errorf("--host: the node needs a new certificate: %w", err), d.save(before))
+		}
+		for _, setting := range n.network() {
+			settings.set(setting[0], setting[1])
+		}
+	} else {
+		n.setPorts(settings)
+	}
+	if err := settings.save(); err != nil {
 		return err
 	}
 	if _, err := d.updateAddresses(); err != nil {

@@ -11,20 +11,24 @@ import (
 	"github.com/keyquorum/keyquorum/internal/certs"
 )
 
+// keepRenewing checks every minute, because a corrected clock or a resumed machine can make a certificate invalid at
+// any moment.
 func (d *startDir) keepRenewing(ctx context.Context, log *slog.Logger) {
-	for sleep(ctx, time.Hour) == nil {
+	for sleep(ctx, time.Minute) == nil {
 		d.renew(log)
 	}
 }
 
 // renew replaces the certificates of the node and the operator when they are due. The node reloads its own.
 func (d *startDir) renew(log *slog.Logger) {
+	quiet := time.Since(d.warned) < time.Hour
 	for _, holder := range []string{firstNode, operatorFolder} {
 		path := d.in(holder, leafCert)
 		if !exists(path) { // the operator's folder may be on another machine
 			continue
 		}
-		if renewed, err := d.renewCertificate(holder); err != nil {
+		if renewed, err := d.renewCertificate(holder); err != nil && !quiet {
+			d.warned = time.Now()
 			log.Warn("cannot renew a certificate", "file", path, "error", err)
 		} else if renewed {
 			log.Info("renewed a certificate", "file", path)
