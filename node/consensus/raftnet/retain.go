@@ -22,6 +22,9 @@ type retaining struct {
 // then CatchingUp is empty. The next compaction deletes what was kept, as it starts at the first entry.
 func (r retaining) DeleteRange(from, to uint64) error {
 	keep := to + 1
+	if r.endsSnapshot(to) {
+		keep = to // a follower that gets this snapshot later needs it
+	}
 	for _, c := range r.transport.CatchingUp() {
 		// If the link is faster than the log grows, less than the snapshot's size is written during the transfer.
 		// A follower that is behind by twice as much is not catching up, and must not fill this node's disk.
@@ -33,6 +36,18 @@ func (r retaining) DeleteRange(from, to uint64) error {
 		return nil
 	}
 	return r.LogStore.DeleteRange(from, keep-1)
+}
+
+// endsSnapshot reports whether the entry at index is the last one in this node's snapshot. Raft deletes that entry too
+// if more than its trailing entries are appended while it takes the snapshot.
+func (r retaining) endsSnapshot(index uint64) bool {
+	s := r.transport.state.Load()
+	if s == nil || r.IsMonotonic() {
+		return false
+	}
+	var entry raft.Log
+	last, term := lastSnapshot(s.raft)
+	return index == last && r.GetLog(index, &entry) == nil && entry.Term == term
 }
 
 // fits reports whether the entries in a range take no more than limit bytes.

@@ -102,3 +102,28 @@ func TestTheLogIsKeptForAFollowerWithinLimits(t *testing.T) {
 		})
 	}
 }
+
+// Without that entry, Raft can continue after a snapshot only while it is the newest.
+func TestCompactionKeepsTheLastEntryOfTheSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, _ := leadWithoutN3(t, memnet.New())
+		apply(t, leader, "word")
+		if err := leader.Snapshot().Error(); err != nil {
+			t.Fatal(err)
+		}
+		index, term := lastSnapshot(leader.Raft)
+		for stored, want := range map[uint64]uint64{term: index, term - 1: index + 1} {
+			logs := leader.transport.Logs(raft.NewInmemStore())
+			var err error
+			for i := range index + 5 {
+				err = errors.Join(err, logs.StoreLog(&raft.Log{Index: i + 1, Term: stored}))
+			}
+			if err = errors.Join(err, logs.DeleteRange(1, index)); err != nil {
+				t.Fatal(err)
+			}
+			if first, _ := logs.FirstIndex(); first != want {
+				t.Errorf("snapshot of term %d, log of term %d: it begins at %d, want %d", term, stored, first, want)
+			}
+		}
+	})
+}
