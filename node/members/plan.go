@@ -46,6 +46,8 @@ type Situation struct {
 //
 // A voter that is gone is replaced in two steps: a standby is promoted, and then the lost voter is demoted. Raft needs a majority
 // of the new voters as soon as the change is in its log, so a change is made only if such a majority answers and has caught up.
+// Two voters become one only if one is wanted: a single disk would hold acknowledged writes, and a single clock would
+// set the time.
 func Next(s Situation) Plan {
 	for _, server := range s.Servers {
 		if s.Removed(string(server.ID)) {
@@ -62,7 +64,7 @@ func Next(s Situation) Plan {
 		return Plan{Promote: candidates[0]}
 	case len(voters) > s.Wanted && s.Absent == 0:
 		return Plan{Demote: s.surplus(voters)}
-	case gone >= 0 && canDemote && (len(voters)%2 == 0 || len(voters) > s.Wanted):
+	case gone >= 0 && canDemote && (len(voters)%2 == 0 && len(voters) > 2 || len(voters) > s.Wanted):
 		return Plan{Demote: voters[gone].ID}
 	case gone >= 0 && canPromote && len(voters)%2 == 1 && len(candidates) > 0:
 		return Plan{Promote: s.successor(voters[gone], candidates)}

@@ -81,6 +81,7 @@ func TestAStandbyReplacesAVoterThatIsGone(t *testing.T) {
 		{6, 0, 4, Plan{}}, // five voters would have no quorum
 		{3, 0, 1, Plan{}}, // there is no standby
 		{3, 1, 2, Plan{}}, // there is no quorum
+		{2, 0, 1, Plan{}}, // the leader would be alone
 		{2, 1, 1, Plan{Promote: raft.Server{ID: "n3", Suffrage: raft.Nonvoter}}},
 	} {
 		s := situation(tc.voters, tc.others, tc.voters)
