@@ -7,6 +7,8 @@ package lifecycle
 import (
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/keyquorum/keyquorum/test/e2e"
@@ -28,4 +30,20 @@ func released(t testing.TB, commit string) string {
 		t.Fatalf(`%v: run this test with "make lifecycle"`, err)
 	}
 	return dir
+}
+
+// documented returns the commands in a section of a page in docs.
+func documented(t testing.TB, page, heading string, want int) []string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("../../docs", page))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n#")
+	commands := regexp.MustCompile(`(?m)^    .+$`).FindAllString(section, -1)
+	if len(commands) != want {
+		t.Fatalf("%s, %s: want %d commands, got %q", page, heading, want, commands)
+	}
+	return commands
 }

@@ -30,8 +30,10 @@ type disaster struct {
 	addresses []string
 }
 
-func newDisaster(t testing.TB, nodes int) *disaster {
-	d := &disaster{Cluster: e2e.Start(t, nodes), t: t, dir: t.TempDir()}
+func newDisaster(t testing.TB, nodes int) *disaster { return disasterOf(t, e2e.Start(t, nodes)) }
+
+func disasterOf(t testing.TB, c *e2e.Cluster) *disaster {
+	d := &disaster{Cluster: c, t: t, dir: t.TempDir()}
 	for _, n := range d.Nodes {
 		d.addresses = append(d.addresses, n.Addr())
 	}
@@ -111,16 +113,7 @@ var completeBefore = regexp.MustCompile(`complete before +(\S+)`)
 
 // followRunbook runs the commands of docs/BACKUP.md, and returns the time that "backup show" printed.
 func (d *disaster) followRunbook(survivor *e2e.Node, apiTokenID string, keepSessions bool) time.Time {
-	page, err := os.ReadFile("../../docs/BACKUP.md")
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "\n## Runbook\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	steps := regexp.MustCompile(`(?m)^    .+$`).FindAllString(section, -1)
-	if len(steps) != 6 {
-		d.t.Fatalf("want five commands, and an alternative to the last: %q", steps)
-	}
+	steps := documented(d.t, "BACKUP.md", "Runbook", 6) // five commands, and an alternative to the last
 	if keepSessions {
 		steps[4] = steps[5]
 	}
