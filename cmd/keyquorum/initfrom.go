@@ -109,12 +109,15 @@ type backupSender struct {
 
 // send sends the parts that the node asks for, until it has founded the cluster.
 func (b *backupSender) send(ctx context.Context, p *progress) (*v1.RecoverResponse, error) {
-	p.Step("Sending the backup")
+	p.Step("Waiting for the first node in --addr")
 	req, part := &v1.RecoverRequest{Plan: b.plan}, make([]byte, backupPart)
 	for {
 		res, err := b.request(ctx, req)
 		if err != nil || res.GetClusterId() != "" {
 			return res, err
+		}
+		if req.GetOffset() == 0 {
+			p.Step("Sending the backup")
 		}
 		if res.GetOffset() > req.GetOffset() {
 			_, _ = p.Write(req.GetData()) // it only counts

@@ -25,7 +25,7 @@ type Keyring interface {
 func (d *Dir) CheckKeyring(k Keyring) error {
 	if err := d.checkProofs(k); err != nil {
 		return fmt.Errorf("data directory %s: it was made under another keyring than this one: start the node with the "+
-			"keyring of its cluster: %w", d.path, err)
+			"keyring of its cluster; or, if it has never joined one, move the directory away: %w", d.path, err)
 	}
 	return d.NoteKeyring(k)
 }

@@ -25,9 +25,11 @@ func TestStartIsRestoredElsewhereAsDocumented(t *testing.T) {
 
 	s.run(unpack)
 	s.refuses("exec"+adapt, "the node's data is missing")
+	found = strings.Replace(found, "IDS", strings.Fields(s.run(show + " | grep -w app"))[0], 1)
+	s.background(found, "Waiting for the first node")()
+	s.tryWrongKeyring(serve, found)
 	kill = s.background(serve, "keyquorum starts")
-	id := strings.Fields(s.run(show + " | grep -w app"))[0]
-	s.run(strings.Replace(found, "IDS", id, 1))
+	s.run(found)
 	kill()
 
 	s.start()
@@ -35,4 +37,14 @@ func TestStartIsRestoredElsewhereAsDocumented(t *testing.T) {
 	s.logIn()
 	s.checkSessions()
 	s.run(backUp)
+}
+
+// tryWrongKeyring attempts the recovery at a node with another keyring, and follows the advice in the errors.
+func (s *startSite) tryWrongKeyring(serve, found string) {
+	s.run("keyquorum keyring init wrong")
+	kill := s.background(serve+" --keyring wrong", "keyquorum starts")
+	s.refuses(found, "with empty data directories")
+	kill()
+	s.refuses("exec"+serve, "move the directory away")
+	s.run("mv cluster/n1/data unused")
 }

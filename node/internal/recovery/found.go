@@ -61,6 +61,8 @@ func (s *Service) read(u *upload) (*fsm.View, error) {
 	switch {
 	case errors.Is(err, errAbandoned):
 		return nil, errAbandoned
+	case errors.Is(err, fault.ErrKeyring): // a data directory is bound to the keyring of its first start
+		return nil, fault.Invalid("backup", err.Error()+"; restart the nodes with it and with empty data directories")
 	case err != nil:
 		return nil, fault.Invalid("backup", err.Error())
 	case !bytes.Equal(sum.Sum(nil), u.plan.sha256):
