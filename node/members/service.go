@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
@@ -90,6 +91,8 @@ type Service struct {
 	process []byte
 	// loggedCluster is the cluster whose founding was in the log at the start.
 	loggedCluster string
+	// predecessorWarning limits the warnings about running nodes of a replaced cluster.
+	predecessorWarning rate.Sometimes
 	// clusterLock is held while this node founds or joins a cluster.
 	clusterLock *semaphore.Weighted
 	// founding is set while this node is about to found a cluster.
@@ -109,6 +112,7 @@ func NewService(cfg ServiceConfig) *Service {
 	s := &Service{ServiceConfig: cfg, challenges: newChallenges(cfg.Mono), process: make([]byte, 16), clusterLock: semaphore.NewWeighted(1)}
 	_, _ = rand.Read(s.process) // never fails: crypto/rand
 	s.loggedCluster = foundedIn(cfg.Logs)
+	s.predecessorWarning.Interval = time.Minute
 	s.manager = NewManager(Config{
 		Self: raft.ServerID(cfg.Self.ID), Raft: cfg.Raft, View: cfg.FSM.View, Propose: cfg.Propose, Await: cfg.Raft.Await,
 		Status: cfg.Peers.Status, Seen: cfg.Discovery.RaftAddress, Origin: cfg.Origin, Stable: cfg.Timing.Stable, Logger: cfg.Logger,

@@ -136,8 +136,15 @@ func (s *Service) askStranger(ctx context.Context, address string) (*supersededE
 	ctx, cancel := context.WithTimeout(ctx, successorInterval)
 	defer cancel()
 	status, err := s.Peers.Status(ctx, address)
-	if id := status.GetClusterId(); id == "" || id == s.clusterID() {
+	id := status.GetClusterId()
+	if id == "" || id == s.clusterID() {
 		return nil, err
+	}
+	if slices.Contains(s.FSM.View().Predecessors(), id) { // nodes of 69070c3 do not watch for a successor
+		s.predecessorWarning.Do(func() {
+			s.Logger.Warn("a node of the replaced cluster is running, and may accept revoked tokens: "+
+				"stop it, and move its data directory away", "address", address, "cluster", id)
+		})
 	}
 	superseded, _ := errors.AsType[*supersededError](s.joinAt(ctx, address))
 	return superseded, nil
