@@ -55,7 +55,8 @@ type StoreOptions struct {
 // as successful. Raft 1.8.0 panics if it cannot save a term or read a committed entry. After other errors it continues, so
 // OnHang has to end the node.
 //
-// The store cannot notice a disk that reports a page as written but keeps the old one.
+// The store cannot notice a disk that reports a page as written but keeps the old one. bbolt refers to a page only by
+// its number, so an older root page in the place of the new one gives a valid store without the latest writes.
 //
 // For a key that was never set, Get and GetUint64 return the error with the text "not found", as raft expects.
 type Store struct {
