@@ -152,6 +152,10 @@ gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configu
 integrations: $(GOLANGCI) ## Test and lint the examples for chi and grpc-go, which are a module of their own
 	cd docs/integrations && $(GO) mod tidy -diff && $(GO) vet ./... && $(GO) test ./... && $(GOLANGCI) run ./...
 
+.PHONY: cluster-test
+cluster-test: ## Run all rounds of the tests of clusters in virtual time
+	$(GO) test -count 1 -timeout 30m ./test/cluster -full
+
 .PHONY: e2e
 e2e: ## Run all rounds of the tests of the real binary as processes
 	$(GO) test -count 1 -v -timeout 30m ./test/e2e -full

@@ -31,10 +31,7 @@ func createOperatorToken(ctx context.Context, m *cluster.Member) (*v1.CreateAPIT
 // A thief who has an operator's API token creates others with it, through all nodes, while it is revoked, and goes on afterwards. One
 // node is paused meanwhile, so that it passes on late what it accepted before.
 func TestARevokedAPITokenMakesNoOther(t *testing.T) {
-	rounds := 100
-	if testing.Short() {
-		rounds = 10
-	}
+	rounds := repeats(100)
 	in(t, func(t *testing.T) {
 		c := cluster.New(t, 3, cluster.Options{})
 		for round := range rounds {

@@ -84,11 +84,7 @@ func pause(ctx context.Context, d time.Duration) {
 }
 
 func TestLeadersKilledUnderLoadLoseNothing(t *testing.T) {
-	seeds := uint64(50)
-	if testing.Short() {
-		seeds = 5
-	}
-	for seed := range seeds {
+	for seed := range uint64(repeats(50)) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			in(t, func(t *testing.T) { killLeaders(t, seed) })

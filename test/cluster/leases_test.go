@@ -104,7 +104,7 @@ func TestNoServiceAcceptsFromItsMemoryWhatWasRevoked(t *testing.T) {
 			all = append(all, newService(t, c, fmt.Sprintf("service-%d", i)))
 		}
 		var slowest time.Duration
-		for round := range 300 {
+		for round := range repeats(300) {
 			issued, err := app.Issue(t.Context(), fmt.Sprintf("user-%d", round%7), nil)
 			if err != nil {
 				t.Fatal(err)

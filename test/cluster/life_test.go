@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,13 +29,22 @@ func in(t *testing.T, test func(*testing.T)) {
 	synctest.Test(t, test)
 }
 
-// skipIfShort skips a test that measures times or simulates many minutes. CI runs these without the race detector, which makes them ten times
-// slower.
-func skipIfShort(t *testing.T) {
+var full = flag.Bool("full", false, "run the long tests, and all rounds of the others")
+
+// skipUnlessFull skips a test that measures costs or simulates many minutes.
+func skipUnlessFull(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it takes long: run it without -short")
+	if !*full {
+		t.Skip("it takes long: set -full, or run `make cluster-test`")
 	}
+}
+
+// repeats returns how many rounds a test runs: all with -full, and otherwise a tenth.
+func repeats(all int) int {
+	if *full {
+		return all
+	}
+	return all / 10
 }
 
 func TestEveryNodeIssuesAndVerifies(t *testing.T) {

@@ -14,10 +14,7 @@ import (
 
 // Whichever comes first, the session has ended when both are done.
 func TestARenewalDoesNotUndoALogOut(t *testing.T) {
-	rounds := 10_000
-	if testing.Short() {
-		rounds = 1000
-	}
+	rounds := repeats(10_000)
 	in(t, func(t *testing.T) {
 		c := cluster.New(t, 1, cluster.Options{})
 		tokens, ctx := c.Leader().Node().Services.Tokens, cluster.As(t.Context())

@@ -62,6 +62,7 @@ func TestNoVerificationFailsWhileANodeIsKilled(t *testing.T) {
 }
 
 func TestNoVerificationFailsWhileANodeHangs(t *testing.T) {
+	skipUnlessFull(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	load := verifying(t, c, c.Client())
@@ -78,6 +79,7 @@ func TestNoVerificationFailsWhileANodeHangs(t *testing.T) {
 }
 
 func TestNoVerificationFailsWhileANodeIsSlow(t *testing.T) {
+	skipUnlessFull(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	var addresses []string
@@ -97,6 +99,7 @@ func TestNoVerificationFailsWhileANodeIsSlow(t *testing.T) {
 }
 
 func TestNoVerificationFailsWhileAllNodesAreRestartedInTurn(t *testing.T) {
+	skipUnlessFull(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	load := verifying(t, c, c.Client())
@@ -112,6 +115,7 @@ func TestNoVerificationFailsWhileAllNodesAreRestartedInTurn(t *testing.T) {
 
 // In the end, none of the addresses that the client had at its start works.
 func TestNoVerificationFailsWhileAllAddressesChangeButOne(t *testing.T) {
+	skipUnlessFull(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	api := c.Client()

@@ -19,6 +19,7 @@ const bound = 5 * time.Second
 
 // The callers ask each node directly, so that no client hides a node that cannot answer.
 func TestLosingTheLeaderInterruptsNoVerificationOnAnyNode(t *testing.T) {
+	skipUnlessFull(t)
 	t.Parallel()
 	c := e2e.Start(t, 5)
 	token := issue(t, c.Client(), "ada")

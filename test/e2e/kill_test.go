@@ -19,6 +19,14 @@ import (
 // full runs the tests for as long as before a release.
 var full = flag.Bool("full", false, "run all rounds of the tests that take minutes")
 
+// skipUnlessFull skips a test that waits for long, or keeps all processors busy.
+func skipUnlessFull(t *testing.T) {
+	t.Helper()
+	if !*full {
+		t.Skip("it takes long: set -full, or run `make e2e`")
+	}
+}
+
 // rounds is how often the leader is killed.
 func rounds() int {
 	if *full {

@@ -18,7 +18,7 @@ import (
 )
 
 // revocations is how many TestNoServiceAcceptsWhatWasRevoked makes.
-var revocations = flag.Int("revocations", 0, "revocations while services verify from their memory; by default 1000 with -full, or 100")
+var revocations = flag.Int("revocations", 0, "revocations while services verify from their memory; 1000 with -full")
 
 // A hundred clients in five processes verify tokens, mostly from their memory. Each revocation that has returned holds for all of them,
 // whatever happens to them and to the nodes.
@@ -27,7 +27,8 @@ func TestNoServiceAcceptsWhatWasRevoked(t *testing.T) {
 	const processes, clients = 5, 20
 	total := *revocations
 	if total == 0 {
-		total = map[bool]int{false: 200, true: 1000}[*full]
+		skipUnlessFull(t)
+		total = 1000
 	}
 	batch := max(10, total/100)
 	c := e2e.Start(t, 3)
