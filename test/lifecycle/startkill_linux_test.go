@@ -19,8 +19,8 @@ import (
 )
 
 // Every durable step ends with a sync: one before a file gets its name, one after, and two for each write to the log.
+// The test runs alone, as its traced processes would starve the clusters of other tests.
 func TestStartRecoversFromAKillAtEverySync(t *testing.T) {
-	t.Parallel()
 	syncs := newStartSite(t).killAtSync(0)
 	if t.Logf("the first run has %d syncs", syncs); syncs < 30 {
 		t.Fatal("the trace has missed some")
