@@ -1,20 +1,24 @@
-package bench
+//go:build unix
+
+package e2e_test
 
 import (
 	"context"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/keyquorum/keyquorum/client"
-	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
-// BenchmarkOverload measures the capacity of three members over TLS with 700 callers of one Go client. The client then
+// BenchmarkOverload measures the capacity of three nodes over TLS with 700 callers of one Go client. The client then
 // offers five times as much, with up to 8,000 calls in flight, while it logs users out and verifies a cached token.
 // An iteration is one second of overload: use -benchtime 20x.
 func BenchmarkOverload(b *testing.B) {
@@ -38,7 +42,7 @@ func BenchmarkOverload(b *testing.B) {
 	for b.Loop() {
 		for end := time.Now().Add(time.Second); time.Now().Before(end); <-pace {
 			start := time.Now()
-			if err := f.app.RevokeUser(ctx, user(len(logouts))); err != nil {
+			if err := f.app.RevokeUser(ctx, strconv.Itoa(len(logouts))); err != nil {
 				b.Error(err)
 			}
 			logouts = append(logouts, time.Since(start))
@@ -53,8 +57,9 @@ func BenchmarkOverload(b *testing.B) {
 	b.ReportMetric(goodput, "goodput/s")
 	b.ReportMetric(goodput/capacity, "goodput/capacity")
 	b.ReportMetric(float64(dials.n.Load()), "connections")
-	b.ReportMetric(ms(quantile(logouts, .5)), "logout-p50-ms")
-	b.ReportMetric(ms(quantile(logouts, .99)), "logout-p99-ms")
+	slices.Sort(logouts)
+	b.ReportMetric(1000*logouts[len(logouts)/2].Seconds(), "logout-p50-ms")
+	b.ReportMetric(1000*logouts[len(logouts)*99/100].Seconds(), "logout-p99-ms")
 	b.ReportMetric(float64(f.app.Stats().Hits)/float64(len(logouts)), "hits/verify")
 }
 
@@ -72,14 +77,10 @@ func (d *dialCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 // secureClient returns a client of a new cluster with TLS.
 func secureClient(b *testing.B, dials *dialCounter) *client.Client {
 	b.Helper()
-	ca := certstest.New(b)
-	c := newClusterWith(b, 3, nil, func(s *setup) {
-		files := ca.Node(b, s.cfg.Name, "127.0.0.1")
-		s.cfg.TLSCert, s.cfg.TLSKey, s.cfg.TLSCA = files.Certificate, files.Key, files.CA
-	})
-	files := ca.Client(b, "shop", identity.Issuer, identity.Revoker, identity.Verifier)
+	c := e2e.Start(b, 3)
+	files := c.CA().Client(b, "shop", identity.Issuer, identity.Revoker, identity.Verifier)
 	app, err := client.New(client.Config{
-		Addrs: []string{c.leader().RPCAddress}, CAFile: files.CA, CertFile: files.Certificate, KeyFile: files.Key,
+		Addrs: []string{c.Leader().Addr()}, CAFile: files.CA, CertFile: files.Certificate, KeyFile: files.Key,
 		WrapTransport: func(next http.RoundTripper) http.RoundTripper { dials.next = next; return dials },
 	})
 	if err != nil {
@@ -97,7 +98,7 @@ type flood struct {
 }
 
 func (f *flood) issue(ctx context.Context) {
-	if _, err := f.app.Issue(ctx, user(int(f.offered.Add(1))%10_000), nil); err == nil {
+	if _, err := f.app.Issue(ctx, strconv.Itoa(int(f.offered.Add(1))%10_000), nil); err == nil {
 		f.issued.Add(1)
 	}
 }
