@@ -16,6 +16,7 @@ type node struct {
 	keyquorumv1connect.TokenServiceClient
 	keyquorumv1connect.SessionServiceClient
 	keyquorumv1connect.LeaseServiceClient
+	keyquorumv1connect.LoginServiceClient
 	keyquorumv1connect.BackupServiceClient
 	keyquorumv1connect.ClusterServiceClient
 	keyquorumv1connect.UpgradeServiceClient
@@ -37,6 +38,7 @@ func (c *Client) newNode(address string) *node {
 		TokenServiceClient:    keyquorumv1connect.NewTokenServiceClient(c.http, address, c.options...),
 		SessionServiceClient:  keyquorumv1connect.NewSessionServiceClient(c.http, address, c.options...),
 		LeaseServiceClient:    keyquorumv1connect.NewLeaseServiceClient(c.http, address, c.options...),
+		LoginServiceClient:    keyquorumv1connect.NewLoginServiceClient(c.http, address, c.options...),
 		BackupServiceClient:   keyquorumv1connect.NewBackupServiceClient(c.http, address, c.options...),
 		ClusterServiceClient:  keyquorumv1connect.NewClusterServiceClient(c.http, address, c.options...),
 		UpgradeServiceClient:  keyquorumv1connect.NewUpgradeServiceClient(c.http, address, c.options...),

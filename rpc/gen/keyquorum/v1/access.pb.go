@@ -40,6 +40,8 @@ const (
 	APIToken_REVOKER APIToken_Role = 5
 	// See one user's sessions.
 	APIToken_VIEWER APIToken_Role = 6
+	// Exchange refresh tokens. ISSUER includes it.
+	APIToken_REFRESHER APIToken_Role = 7
 )
 
 // Enum value maps for APIToken_Role.
@@ -52,6 +54,7 @@ var (
 		4: "AUDITOR",
 		5: "REVOKER",
 		6: "VIEWER",
+		7: "REFRESHER",
 	}
 	APIToken_Role_value = map[string]int32{
 		"UNSPECIFIED": 0,
@@ -61,6 +64,7 @@ var (
 		"AUDITOR":     4,
 		"REVOKER":     5,
 		"VIEWER":      6,
+		"REFRESHER":   7,
 	}
 )
 
@@ -526,7 +530,9 @@ type APIToken_Limits struct {
 	Audiences []string `protobuf:"bytes,3,rep,name=audiences,proto3" json:"audiences,omitempty"`
 	// The longest lifetime of tokens that it can issue. If a request states none, the token gets this one or the cluster's default,
 	// whichever is shorter.
-	MaxTtl        *durationpb.Duration `protobuf:"bytes,4,opt,name=max_ttl,json=maxTtl,proto3" json:"max_ttl,omitempty"`
+	MaxTtl *durationpb.Duration `protobuf:"bytes,4,opt,name=max_ttl,json=maxTtl,proto3" json:"max_ttl,omitempty"`
+	// The longest session with a refresh token that it can begin. With max_ttl and without this, it can begin none.
+	MaxSession    *durationpb.Duration `protobuf:"bytes,5,opt,name=max_session,json=maxSession,proto3" json:"max_session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -589,11 +595,18 @@ func (x *APIToken_Limits) GetMaxTtl() *durationpb.Duration {
 	return nil
 }
 
+func (x *APIToken_Limits) GetMaxSession() *durationpb.Duration {
+	if x != nil {
+		return x.MaxSession
+	}
+	return nil
+}
+
 var File_keyquorum_v1_access_proto protoreflect.FileDescriptor
 
 const file_keyquorum_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x19keyquorum/v1/access.proto\x12\fkeyquorum.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18keyquorum/v1/token.proto\"\xa7\x04\n" +
+	"\x19keyquorum/v1/access.proto\x12\fkeyquorum.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18keyquorum/v1/token.proto\"\xf2\x04\n" +
 	"\bAPIToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -603,12 +616,14 @@ const file_keyquorum_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"expires_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x18\n" +
 	"\acreator\x18\x06 \x01(\tR\acreator\x125\n" +
-	"\x06limits\x18\a \x01(\v2\x1d.keyquorum.v1.APIToken.LimitsR\x06limits\x1a\x95\x01\n" +
+	"\x06limits\x18\a \x01(\v2\x1d.keyquorum.v1.APIToken.LimitsR\x06limits\x1a\xd1\x01\n" +
 	"\x06Limits\x12\x14\n" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12#\n" +
 	"\ruser_prefixes\x18\x02 \x03(\tR\fuserPrefixes\x12\x1c\n" +
 	"\taudiences\x18\x03 \x03(\tR\taudiences\x122\n" +
-	"\amax_ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06maxTtl\"e\n" +
+	"\amax_ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06maxTtl\x12:\n" +
+	"\vmax_session\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"maxSession\"t\n" +
 	"\x04Role\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\f\n" +
 	"\bVERIFIER\x10\x01\x12\n" +
@@ -618,7 +633,8 @@ const file_keyquorum_v1_access_proto_rawDesc = "" +
 	"\aAUDITOR\x10\x04\x12\v\n" +
 	"\aREVOKER\x10\x05\x12\n" +
 	"\n" +
-	"\x06VIEWER\x10\x06\"\xe7\x01\n" +
+	"\x06VIEWER\x10\x06\x12\r\n" +
+	"\tREFRESHER\x10\a\"\xe7\x01\n" +
 	"\x15CreateAPITokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x05roles\x18\x02 \x03(\x0e2\x1b.keyquorum.v1.APIToken.RoleR\x05roles\x12+\n" +
@@ -685,17 +701,18 @@ var file_keyquorum_v1_access_proto_depIdxs = []int32{
 	1,  // 9: keyquorum.v1.RevokeAPITokenResponse.made:type_name -> keyquorum.v1.APIToken
 	11, // 10: keyquorum.v1.RevokeAPITokenResponse.finality:type_name -> keyquorum.v1.Finality
 	10, // 11: keyquorum.v1.APIToken.Limits.max_ttl:type_name -> google.protobuf.Duration
-	2,  // 12: keyquorum.v1.AccessService.CreateAPIToken:input_type -> keyquorum.v1.CreateAPITokenRequest
-	4,  // 13: keyquorum.v1.AccessService.ListAPITokens:input_type -> keyquorum.v1.ListAPITokensRequest
-	6,  // 14: keyquorum.v1.AccessService.RevokeAPIToken:input_type -> keyquorum.v1.RevokeAPITokenRequest
-	3,  // 15: keyquorum.v1.AccessService.CreateAPIToken:output_type -> keyquorum.v1.CreateAPITokenResponse
-	5,  // 16: keyquorum.v1.AccessService.ListAPITokens:output_type -> keyquorum.v1.ListAPITokensResponse
-	7,  // 17: keyquorum.v1.AccessService.RevokeAPIToken:output_type -> keyquorum.v1.RevokeAPITokenResponse
-	15, // [15:18] is the sub-list for method output_type
-	12, // [12:15] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	10, // 12: keyquorum.v1.APIToken.Limits.max_session:type_name -> google.protobuf.Duration
+	2,  // 13: keyquorum.v1.AccessService.CreateAPIToken:input_type -> keyquorum.v1.CreateAPITokenRequest
+	4,  // 14: keyquorum.v1.AccessService.ListAPITokens:input_type -> keyquorum.v1.ListAPITokensRequest
+	6,  // 15: keyquorum.v1.AccessService.RevokeAPIToken:input_type -> keyquorum.v1.RevokeAPITokenRequest
+	3,  // 16: keyquorum.v1.AccessService.CreateAPIToken:output_type -> keyquorum.v1.CreateAPITokenResponse
+	5,  // 17: keyquorum.v1.AccessService.ListAPITokens:output_type -> keyquorum.v1.ListAPITokensResponse
+	7,  // 18: keyquorum.v1.AccessService.RevokeAPIToken:output_type -> keyquorum.v1.RevokeAPITokenResponse
+	16, // [16:19] is the sub-list for method output_type
+	13, // [13:16] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_keyquorum_v1_access_proto_init() }

@@ -1318,7 +1318,13 @@ type Settings struct {
 	// Write an audit record for each issued token.
 	AuditIssued *bool `protobuf:"varint,30,opt,name=audit_issued,json=auditIssued,proto3,oneof" json:"audit_issued,omitempty"`
 	// Callers may verify tokens from their own memory (LeaseService).
-	Leases        *bool `protobuf:"varint,31,opt,name=leases,proto3,oneof" json:"leases,omitempty"`
+	Leases *bool `protobuf:"varint,31,opt,name=leases,proto3,oneof" json:"leases,omitempty"`
+	// The longest session with a refresh token. This and the following settings need a cluster of format 2.
+	MaxSession *durationpb.Duration `protobuf:"bytes,32,opt,name=max_session,json=maxSession,proto3" json:"max_session,omitempty"`
+	// The most sessions of one user, up to 1000. Another one ends the session that was not renewed for longest.
+	SessionsPerUser *uint32 `protobuf:"varint,33,opt,name=sessions_per_user,json=sessionsPerUser,proto3,oneof" json:"sessions_per_user,omitempty"`
+	// Until when legacy tokens can be adopted. Adoption opens once.
+	AdoptUntil    *timestamppb.Timestamp `protobuf:"bytes,34,opt,name=adopt_until,json=adoptUntil,proto3" json:"adopt_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1428,6 +1434,27 @@ func (x *Settings) GetLeases() bool {
 		return *x.Leases
 	}
 	return false
+}
+
+func (x *Settings) GetMaxSession() *durationpb.Duration {
+	if x != nil {
+		return x.MaxSession
+	}
+	return nil
+}
+
+func (x *Settings) GetSessionsPerUser() uint32 {
+	if x != nil && x.SessionsPerUser != nil {
+		return *x.SessionsPerUser
+	}
+	return 0
+}
+
+func (x *Settings) GetAdoptUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AdoptUntil
+	}
+	return nil
 }
 
 type GetSettingsRequest struct {
@@ -2023,7 +2050,7 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\x0eSetTimeRequest\"m\n" +
 	"\x0fSetTimeResponse\x12.\n" +
 	"\x04from\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
-	"\x02to\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\"\x90\x05\n" +
+	"\x02to\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\"\xd0\x06\n" +
 	"\bSettings\x12/\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x1b.keyquorum.v1.Settings.ModeR\x04mode\x12<\n" +
 	"\fforget_after\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\vforgetAfter\x12\x1b\n" +
@@ -2037,7 +2064,12 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\rmax_staleness\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\fmaxStaleness\x12&\n" +
 	"\faudit_issued\x18\x1e \x01(\bH\x03R\vauditIssued\x88\x01\x01\x12\x1b\n" +
-	"\x06leases\x18\x1f \x01(\bH\x04R\x06leases\x88\x01\x01\"0\n" +
+	"\x06leases\x18\x1f \x01(\bH\x04R\x06leases\x88\x01\x01\x12:\n" +
+	"\vmax_session\x18  \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"maxSession\x12/\n" +
+	"\x11sessions_per_user\x18! \x01(\rH\x05R\x0fsessionsPerUser\x88\x01\x01\x12;\n" +
+	"\vadopt_until\x18\" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"adoptUntil\"0\n" +
 	"\x04Mode\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\v\n" +
 	"\aOVERLAP\x10\x01\x12\n" +
@@ -2047,7 +2079,8 @@ const file_keyquorum_v1_cluster_proto_rawDesc = "" +
 	"\x0e_wanted_votersB\x10\n" +
 	"\x0e_leader_regionB\x0f\n" +
 	"\r_audit_issuedB\t\n" +
-	"\a_leases\"\x14\n" +
+	"\a_leasesB\x14\n" +
+	"\x12_sessions_per_user\"\x14\n" +
 	"\x12GetSettingsRequest\"I\n" +
 	"\x13GetSettingsResponse\x122\n" +
 	"\bsettings\x18\x01 \x01(\v2\x16.keyquorum.v1.SettingsR\bsettings\"K\n" +
@@ -2168,38 +2201,40 @@ var file_keyquorum_v1_cluster_proto_depIdxs = []int32{
 	30, // 17: keyquorum.v1.Settings.default_ttl:type_name -> google.protobuf.Duration
 	30, // 18: keyquorum.v1.Settings.max_ttl:type_name -> google.protobuf.Duration
 	30, // 19: keyquorum.v1.Settings.max_staleness:type_name -> google.protobuf.Duration
-	19, // 20: keyquorum.v1.GetSettingsResponse.settings:type_name -> keyquorum.v1.Settings
-	19, // 21: keyquorum.v1.UpdateSettingsRequest.settings:type_name -> keyquorum.v1.Settings
-	19, // 22: keyquorum.v1.UpdateSettingsResponse.settings:type_name -> keyquorum.v1.Settings
-	26, // 23: keyquorum.v1.KeyringStatusResponse.master_keys:type_name -> keyquorum.v1.MasterKey
-	27, // 24: keyquorum.v1.KeyringStatusResponse.members:type_name -> keyquorum.v1.KeyringMember
-	2,  // 25: keyquorum.v1.MasterKey.state:type_name -> keyquorum.v1.MasterKey.State
-	26, // 26: keyquorum.v1.RetireMasterKeyResponse.master_key:type_name -> keyquorum.v1.MasterKey
-	3,  // 27: keyquorum.v1.ClusterService.Init:input_type -> keyquorum.v1.InitRequest
-	5,  // 28: keyquorum.v1.ClusterService.Status:input_type -> keyquorum.v1.StatusRequest
-	11, // 29: keyquorum.v1.ClusterService.Members:input_type -> keyquorum.v1.MembersRequest
-	13, // 30: keyquorum.v1.ClusterService.Remove:input_type -> keyquorum.v1.RemoveRequest
-	15, // 31: keyquorum.v1.ClusterService.TransferLeadership:input_type -> keyquorum.v1.TransferLeadershipRequest
-	17, // 32: keyquorum.v1.ClusterService.SetTime:input_type -> keyquorum.v1.SetTimeRequest
-	20, // 33: keyquorum.v1.SettingsService.GetSettings:input_type -> keyquorum.v1.GetSettingsRequest
-	22, // 34: keyquorum.v1.SettingsService.UpdateSettings:input_type -> keyquorum.v1.UpdateSettingsRequest
-	24, // 35: keyquorum.v1.KeyringService.KeyringStatus:input_type -> keyquorum.v1.KeyringStatusRequest
-	28, // 36: keyquorum.v1.KeyringService.RetireMasterKey:input_type -> keyquorum.v1.RetireMasterKeyRequest
-	4,  // 37: keyquorum.v1.ClusterService.Init:output_type -> keyquorum.v1.InitResponse
-	6,  // 38: keyquorum.v1.ClusterService.Status:output_type -> keyquorum.v1.StatusResponse
-	12, // 39: keyquorum.v1.ClusterService.Members:output_type -> keyquorum.v1.MembersResponse
-	14, // 40: keyquorum.v1.ClusterService.Remove:output_type -> keyquorum.v1.RemoveResponse
-	16, // 41: keyquorum.v1.ClusterService.TransferLeadership:output_type -> keyquorum.v1.TransferLeadershipResponse
-	18, // 42: keyquorum.v1.ClusterService.SetTime:output_type -> keyquorum.v1.SetTimeResponse
-	21, // 43: keyquorum.v1.SettingsService.GetSettings:output_type -> keyquorum.v1.GetSettingsResponse
-	23, // 44: keyquorum.v1.SettingsService.UpdateSettings:output_type -> keyquorum.v1.UpdateSettingsResponse
-	25, // 45: keyquorum.v1.KeyringService.KeyringStatus:output_type -> keyquorum.v1.KeyringStatusResponse
-	29, // 46: keyquorum.v1.KeyringService.RetireMasterKey:output_type -> keyquorum.v1.RetireMasterKeyResponse
-	37, // [37:47] is the sub-list for method output_type
-	27, // [27:37] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	30, // 20: keyquorum.v1.Settings.max_session:type_name -> google.protobuf.Duration
+	31, // 21: keyquorum.v1.Settings.adopt_until:type_name -> google.protobuf.Timestamp
+	19, // 22: keyquorum.v1.GetSettingsResponse.settings:type_name -> keyquorum.v1.Settings
+	19, // 23: keyquorum.v1.UpdateSettingsRequest.settings:type_name -> keyquorum.v1.Settings
+	19, // 24: keyquorum.v1.UpdateSettingsResponse.settings:type_name -> keyquorum.v1.Settings
+	26, // 25: keyquorum.v1.KeyringStatusResponse.master_keys:type_name -> keyquorum.v1.MasterKey
+	27, // 26: keyquorum.v1.KeyringStatusResponse.members:type_name -> keyquorum.v1.KeyringMember
+	2,  // 27: keyquorum.v1.MasterKey.state:type_name -> keyquorum.v1.MasterKey.State
+	26, // 28: keyquorum.v1.RetireMasterKeyResponse.master_key:type_name -> keyquorum.v1.MasterKey
+	3,  // 29: keyquorum.v1.ClusterService.Init:input_type -> keyquorum.v1.InitRequest
+	5,  // 30: keyquorum.v1.ClusterService.Status:input_type -> keyquorum.v1.StatusRequest
+	11, // 31: keyquorum.v1.ClusterService.Members:input_type -> keyquorum.v1.MembersRequest
+	13, // 32: keyquorum.v1.ClusterService.Remove:input_type -> keyquorum.v1.RemoveRequest
+	15, // 33: keyquorum.v1.ClusterService.TransferLeadership:input_type -> keyquorum.v1.TransferLeadershipRequest
+	17, // 34: keyquorum.v1.ClusterService.SetTime:input_type -> keyquorum.v1.SetTimeRequest
+	20, // 35: keyquorum.v1.SettingsService.GetSettings:input_type -> keyquorum.v1.GetSettingsRequest
+	22, // 36: keyquorum.v1.SettingsService.UpdateSettings:input_type -> keyquorum.v1.UpdateSettingsRequest
+	24, // 37: keyquorum.v1.KeyringService.KeyringStatus:input_type -> keyquorum.v1.KeyringStatusRequest
+	28, // 38: keyquorum.v1.KeyringService.RetireMasterKey:input_type -> keyquorum.v1.RetireMasterKeyRequest
+	4,  // 39: keyquorum.v1.ClusterService.Init:output_type -> keyquorum.v1.InitResponse
+	6,  // 40: keyquorum.v1.ClusterService.Status:output_type -> keyquorum.v1.StatusResponse
+	12, // 41: keyquorum.v1.ClusterService.Members:output_type -> keyquorum.v1.MembersResponse
+	14, // 42: keyquorum.v1.ClusterService.Remove:output_type -> keyquorum.v1.RemoveResponse
+	16, // 43: keyquorum.v1.ClusterService.TransferLeadership:output_type -> keyquorum.v1.TransferLeadershipResponse
+	18, // 44: keyquorum.v1.ClusterService.SetTime:output_type -> keyquorum.v1.SetTimeResponse
+	21, // 45: keyquorum.v1.SettingsService.GetSettings:output_type -> keyquorum.v1.GetSettingsResponse
+	23, // 46: keyquorum.v1.SettingsService.UpdateSettings:output_type -> keyquorum.v1.UpdateSettingsResponse
+	25, // 47: keyquorum.v1.KeyringService.KeyringStatus:output_type -> keyquorum.v1.KeyringStatusResponse
+	29, // 48: keyquorum.v1.KeyringService.RetireMasterKey:output_type -> keyquorum.v1.RetireMasterKeyResponse
+	39, // [39:49] is the sub-list for method output_type
+	29, // [29:39] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_keyquorum_v1_cluster_proto_init() }

@@ -172,7 +172,10 @@ type IssueRequest struct {
 	Claims *structpb.Struct `protobuf:"bytes,5,opt,name=claims,proto3" json:"claims,omitempty"`
 	// The key of the token that is renewed. If the session no longer has this key, it has ended, and the call fails with ABORTED. So a
 	// renewal cannot undo a log-out.
-	RenewsKeyId   *string `protobuf:"bytes,6,opt,name=renews_key_id,json=renewsKeyId,proto3,oneof" json:"renews_key_id,omitempty"`
+	RenewsKeyId *string `protobuf:"bytes,6,opt,name=renews_key_id,json=renewsKeyId,proto3,oneof" json:"renews_key_id,omitempty"`
+	// Describes the session in a list of devices, such as "Firefox on Linux": up to 256 bytes without control characters.
+	// It is not in the token. If it is absent, the session keeps its label. It needs a cluster of format 2.
+	Label         *string `protobuf:"bytes,7,opt,name=label,proto3,oneof" json:"label,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -245,6 +248,13 @@ func (x *IssueRequest) GetClaims() *structpb.Struct {
 func (x *IssueRequest) GetRenewsKeyId() string {
 	if x != nil && x.RenewsKeyId != nil {
 		return *x.RenewsKeyId
+	}
+	return ""
+}
+
+func (x *IssueRequest) GetLabel() string {
+	if x != nil && x.Label != nil {
+		return *x.Label
 	}
 	return ""
 }
@@ -960,9 +970,12 @@ type Session struct {
 	// The key that signs its next token, unless it is rotated before.
 	KeyId string `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	// The key before it, as long as it has valid tokens.
-	OldKeyId      string `protobuf:"bytes,7,opt,name=old_key_id,json=oldKeyId,proto3" json:"old_key_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OldKeyId string  `protobuf:"bytes,7,opt,name=old_key_id,json=oldKeyId,proto3" json:"old_key_id,omitempty"`
+	Label    *string `protobuf:"bytes,8,opt,name=label,proto3,oneof" json:"label,omitempty"`
+	// Present if the session can refresh: when it ends without another refresh. Without a key_id it is dormant.
+	RefreshExpiresAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=refresh_expires_at,json=refreshExpiresAt,proto3" json:"refresh_expires_at,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Session) Reset() {
@@ -1042,6 +1055,20 @@ func (x *Session) GetOldKeyId() string {
 		return x.OldKeyId
 	}
 	return ""
+}
+
+func (x *Session) GetLabel() string {
+	if x != nil && x.Label != nil {
+		return *x.Label
+	}
+	return ""
+}
+
+func (x *Session) GetRefreshExpiresAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RefreshExpiresAt
+	}
+	return nil
 }
 
 type SessionsRequest struct {
@@ -1230,15 +1257,17 @@ var File_keyquorum_v1_token_proto protoreflect.FileDescriptor
 
 const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\n" +
-	"\x18keyquorum/v1/token.proto\x12\fkeyquorum.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf1\x01\n" +
+	"\x18keyquorum/v1/token.proto\x12\fkeyquorum.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x96\x02\n" +
 	"\fIssueRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\asession\x18\x02 \x01(\tR\asession\x12+\n" +
 	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x1a\n" +
 	"\baudience\x18\x04 \x03(\tR\baudience\x12/\n" +
 	"\x06claims\x18\x05 \x01(\v2\x17.google.protobuf.StructR\x06claims\x12'\n" +
-	"\rrenews_key_id\x18\x06 \x01(\tH\x00R\vrenewsKeyId\x88\x01\x01B\x10\n" +
-	"\x0e_renews_key_id\"\xcc\x01\n" +
+	"\rrenews_key_id\x18\x06 \x01(\tH\x00R\vrenewsKeyId\x88\x01\x01\x12\x19\n" +
+	"\x05label\x18\a \x01(\tH\x01R\x05label\x88\x01\x01B\x10\n" +
+	"\x0e_renews_key_idB\b\n" +
+	"\x06_label\"\xcc\x01\n" +
 	"\rIssueResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x15\n" +
 	"\x06key_id\x18\x02 \x01(\tR\x05keyId\x127\n" +
@@ -1324,7 +1353,7 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\x04took\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04took\x12\"\n" +
 	"\n" +
 	"waited_for\x18\x04 \x01(\tH\x00R\twaitedFor\x88\x01\x01B\r\n" +
-	"\v_waited_for\"\x9d\x02\n" +
+	"\v_waited_for\"\x8c\x03\n" +
 	"\aSession\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\asession\x18\x02 \x01(\tR\asession\x129\n" +
@@ -1336,7 +1365,10 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"expires_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x15\n" +
 	"\x06key_id\x18\x06 \x01(\tR\x05keyId\x12\x1c\n" +
 	"\n" +
-	"old_key_id\x18\a \x01(\tR\boldKeyId\"%\n" +
+	"old_key_id\x18\a \x01(\tR\boldKeyId\x12\x19\n" +
+	"\x05label\x18\b \x01(\tH\x00R\x05label\x88\x01\x01\x12H\n" +
+	"\x12refresh_expires_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x10refreshExpiresAtB\b\n" +
+	"\x06_label\"%\n" +
 	"\x0fSessionsRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\"a\n" +
 	"\x10SessionsResponse\x121\n" +
@@ -1403,23 +1435,24 @@ var file_keyquorum_v1_token_proto_depIdxs = []int32{
 	18, // 15: keyquorum.v1.Session.started_at:type_name -> google.protobuf.Timestamp
 	18, // 16: keyquorum.v1.Session.renewed_at:type_name -> google.protobuf.Timestamp
 	18, // 17: keyquorum.v1.Session.expires_at:type_name -> google.protobuf.Timestamp
-	12, // 18: keyquorum.v1.SessionsResponse.sessions:type_name -> keyquorum.v1.Session
-	6,  // 19: keyquorum.v1.VerifyBatchResponse.Result.verdict:type_name -> keyquorum.v1.VerifyResponse
-	2,  // 20: keyquorum.v1.TokenService.Issue:input_type -> keyquorum.v1.IssueRequest
-	4,  // 21: keyquorum.v1.TokenService.Verify:input_type -> keyquorum.v1.VerifyRequest
-	7,  // 22: keyquorum.v1.TokenService.VerifyBatch:input_type -> keyquorum.v1.VerifyBatchRequest
-	9,  // 23: keyquorum.v1.TokenService.Revoke:input_type -> keyquorum.v1.RevokeRequest
-	13, // 24: keyquorum.v1.TokenService.Sessions:input_type -> keyquorum.v1.SessionsRequest
-	3,  // 25: keyquorum.v1.TokenService.Issue:output_type -> keyquorum.v1.IssueResponse
-	6,  // 26: keyquorum.v1.TokenService.Verify:output_type -> keyquorum.v1.VerifyResponse
-	8,  // 27: keyquorum.v1.TokenService.VerifyBatch:output_type -> keyquorum.v1.VerifyBatchResponse
-	10, // 28: keyquorum.v1.TokenService.Revoke:output_type -> keyquorum.v1.RevokeResponse
-	14, // 29: keyquorum.v1.TokenService.Sessions:output_type -> keyquorum.v1.SessionsResponse
-	25, // [25:30] is the sub-list for method output_type
-	20, // [20:25] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	18, // 18: keyquorum.v1.Session.refresh_expires_at:type_name -> google.protobuf.Timestamp
+	12, // 19: keyquorum.v1.SessionsResponse.sessions:type_name -> keyquorum.v1.Session
+	6,  // 20: keyquorum.v1.VerifyBatchResponse.Result.verdict:type_name -> keyquorum.v1.VerifyResponse
+	2,  // 21: keyquorum.v1.TokenService.Issue:input_type -> keyquorum.v1.IssueRequest
+	4,  // 22: keyquorum.v1.TokenService.Verify:input_type -> keyquorum.v1.VerifyRequest
+	7,  // 23: keyquorum.v1.TokenService.VerifyBatch:input_type -> keyquorum.v1.VerifyBatchRequest
+	9,  // 24: keyquorum.v1.TokenService.Revoke:input_type -> keyquorum.v1.RevokeRequest
+	13, // 25: keyquorum.v1.TokenService.Sessions:input_type -> keyquorum.v1.SessionsRequest
+	3,  // 26: keyquorum.v1.TokenService.Issue:output_type -> keyquorum.v1.IssueResponse
+	6,  // 27: keyquorum.v1.TokenService.Verify:output_type -> keyquorum.v1.VerifyResponse
+	8,  // 28: keyquorum.v1.TokenService.VerifyBatch:output_type -> keyquorum.v1.VerifyBatchResponse
+	10, // 29: keyquorum.v1.TokenService.Revoke:output_type -> keyquorum.v1.RevokeResponse
+	14, // 30: keyquorum.v1.TokenService.Sessions:output_type -> keyquorum.v1.SessionsResponse
+	26, // [26:31] is the sub-list for method output_type
+	21, // [21:26] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_keyquorum_v1_token_proto_init() }
@@ -1432,6 +1465,7 @@ func file_keyquorum_v1_token_proto_init() {
 	file_keyquorum_v1_token_proto_msgTypes[7].OneofWrappers = []any{}
 	file_keyquorum_v1_token_proto_msgTypes[8].OneofWrappers = []any{}
 	file_keyquorum_v1_token_proto_msgTypes[9].OneofWrappers = []any{}
+	file_keyquorum_v1_token_proto_msgTypes[10].OneofWrappers = []any{}
 	file_keyquorum_v1_token_proto_msgTypes[13].OneofWrappers = []any{
 		(*VerifyBatchResponse_Result_Verdict)(nil),
 		(*VerifyBatchResponse_Result_Error)(nil),

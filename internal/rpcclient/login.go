@@ -1,0 +1,39 @@
+package rpcclient
+
+import (
+	"context"
+	"crypto/rand"
+
+	"google.golang.org/protobuf/proto"
+
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// Login begins a session that can refresh. All attempts have one request id, which is random unless req has one.
+func (c *Client) Login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResponse, error) {
+	if req.GetRequestId() == "" {
+		req = proto.CloneOf(req)
+		req.RequestId = rand.Text()
+	}
+	return call(ctx, c, operation{"Login", repeatable, write}, req, (*node).Login)
+}
+
+// Refresh exchanges a refresh token. It returns ErrConflict if the user has to log in again.
+func (c *Client) Refresh(ctx context.Context, req *v1.RefreshRequest) (*v1.RefreshResponse, error) {
+	return call(ctx, c, operation{"Refresh", repeatable, write}, req, (*node).Refresh)
+}
+
+// RevokeOthers ends all sessions of a user but one. It returns when Revoke would.
+func (c *Client) RevokeOthers(ctx context.Context, req *v1.RevokeOthersRequest) (*v1.RevokeOthersResponse, error) {
+	return call(ctx, c, operation{"RevokeOthers", checked, revocation}, req, (*node).RevokeOthers)
+}
+
+// SetClaims replaces the claims of sessions that can refresh. It returns when Revoke would.
+func (c *Client) SetClaims(ctx context.Context, req *v1.SetClaimsRequest) (*v1.SetClaimsResponse, error) {
+	return call(ctx, c, operation{"SetClaims", checked, revocation}, req, (*node).SetClaims)
+}
+
+// Adopt begins a session for a verified legacy token. It returns ErrConflict if the user has to log in.
+func (c *Client) Adopt(ctx context.Context, req *v1.AdoptRequest) (*v1.AdoptResponse, error) {
+	return call(ctx, c, operation{"Adopt", repeatable, write}, req, (*node).Adopt)
+}
