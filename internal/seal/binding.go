@@ -12,12 +12,13 @@ const bindingVersion = 1
 const (
 	kindUserKey byte = 1
 	kindProof   byte = 2
+	kindSecret  byte = 3
 )
 
 // binding is what a sealed text is for. It is authenticated with the text (AES-GCM's associated data), but not part of it.
 type binding struct {
 	kind byte
-	// name is the user of a key, or the purpose of a proof.
+	// name is the user of a key or secret, or the purpose of a proof.
 	name string
 	// random are the random bits of a key's id.
 	random uint64

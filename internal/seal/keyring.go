@@ -179,13 +179,17 @@ func (k *Keyring) NewKey(subject string) (random uint64, sealed []byte, err erro
 // NewKeyUnder makes a signing key for subject. It returns the random bits of the key's id, and the key, sealed under the master key with
 // the id.
 func (k *Keyring) NewKeyUnder(id uint32, subject string) (random uint64, sealed []byte, err error) {
+	return k.newSealed(kindUserKey, id, subject)
+}
+
+func (k *Keyring) newSealed(kind byte, id uint32, subject string) (random uint64, sealed []byte, err error) {
 	var bits [8]byte
 	fill(bits[:])
 	random = binary.BigEndian.Uint64(bits[:])
 	var material [secret.KeySize]byte
 	defer clear(material[:])
 	fill(material[:])
-	sealed, err = k.seal(id, material[:], binding{kind: kindUserKey, name: subject, random: random})
+	sealed, err = k.seal(id, material[:], binding{kind: kind, name: subject, random: random})
 	if err != nil {
 		return 0, nil, fmt.Errorf("sealing a key: %w", err)
 	}
@@ -194,12 +198,16 @@ func (k *Keyring) NewKeyUnder(id uint32, subject string) (random uint64, sealed 
 
 // Reseal returns a sealed key of subject, sealed under the master key with the id instead. Errors are as those of Open.
 func (k *Keyring) Reseal(id uint32, subject string, random uint64, sealed []byte) ([]byte, error) {
-	key, err := k.Open(subject, random, sealed)
+	return k.reseal(id, sealed, binding{kind: kindUserKey, name: subject, random: random})
+}
+
+func (k *Keyring) reseal(id uint32, sealed []byte, b binding) ([]byte, error) {
+	key, err := k.openKey(sealed, b)
 	if err != nil {
 		return nil, err
 	}
 	defer key.Wipe()
-	again, err := k.seal(id, key.Bytes(), binding{kind: kindUserKey, name: subject, random: random})
+	again, err := k.seal(id, key.Bytes(), b)
 	if err != nil {
 		return nil, fmt.Errorf("re-sealing a key: %w", err)
 	}
@@ -209,7 +217,11 @@ func (k *Keyring) Reseal(id uint32, subject string, random uint64, sealed []byte
 // Open returns the signing key that NewKey sealed for the same subject and random bits. The caller must wipe it. Errors wrap
 // fault.ErrKeyring if this keyring lacks the master key, and otherwise ErrDamaged.
 func (k *Keyring) Open(subject string, random uint64, sealed []byte) (*secret.Key, error) {
-	material, err := k.open(sealed, binding{kind: kindUserKey, name: subject, random: random})
+	return k.openKey(sealed, binding{kind: kindUserKey, name: subject, random: random})
+}
+
+func (k *Keyring) openKey(sealed []byte, b binding) (*secret.Key, error) {
+	material, err := k.open(sealed, b)
 	if err != nil {
 		return nil, fmt.Errorf("opening a sealed key: %w", err)
 	}

@@ -118,15 +118,30 @@ func verified(f form, p payload) Verified {
 	}
 }
 
-// ClaimedSubject returns the subject in a token without checking the signature; empty if the token is malformed.
-func ClaimedSubject(raw string) string {
+// Claimed is what an access token says of itself. Anybody can write it; only its form was checked.
+type Claimed struct {
+	Subject, Session, KeyID, ID string
+}
+
+// ParseUnverified reads an access token without checking the signature. It returns false if the token is malformed.
+func ParseUnverified(raw string) (Claimed, bool) {
 	f, ok := split(raw)
 	if !ok {
-		return ""
+		return Claimed{}, false
 	}
 	p, ok := readPayload(f.payload)
 	if !ok {
-		return ""
+		return Claimed{}, false
 	}
-	return p.subject
+	return Claimed{Subject: p.subject, Session: p.session, KeyID: f.keyID, ID: p.id}, true
+}
+
+// ClaimedSubject returns the user in an access or refresh token without checking the signature; empty if the token is
+// malformed.
+func ClaimedSubject(raw string) string {
+	if r, ok := ParseRefresh(raw); ok {
+		return r.User
+	}
+	claimed, _ := ParseUnverified(raw)
+	return claimed.Subject
 }

@@ -1,0 +1,76 @@
+package token
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"strings"
+
+	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/secret"
+)
+
+// A refresh token is refreshPrefix, the text of the secret's id, and these bytes in base64url:
+//
+//	version (1) | number (8) | length of user - 1 (1) | length of session - 1 (1) | user | session | HMAC-SHA-256 (32)
+//
+// The MAC covers the id and the bytes before it. With both lengths, a token that was cut is always malformed.
+const (
+	refreshPrefix  = "kqr_"
+	refreshVersion = 1
+	refreshHead    = 1 + 8 + 1 + 1
+
+	// MaxRefreshLen is the longest refresh token in bytes.
+	MaxRefreshLen = len(refreshPrefix) + keyIDLen + ((refreshHead+2*identity.MaxName+sha256.Size)*8+5)/6
+)
+
+// Refresh is the content of a refresh token. User and Session are valid names.
+type Refresh struct {
+	User, Session string
+	// SecretID is the id of the session's secret, in the form of a key id.
+	SecretID string
+	// Number differs in all refresh tokens of one secret.
+	Number uint64
+}
+
+// IsRefresh reports whether s begins like a refresh token. No other token does.
+func IsRefresh(s string) bool { return strings.HasPrefix(s, refreshPrefix) }
+
+// ParseRefresh reads a refresh token without checking its MAC. It returns false for text that Sign cannot have written.
+func ParseRefresh(raw string) (Refresh, bool) {
+	rest, ok := strings.CutPrefix(raw, refreshPrefix)
+	if !ok || len(raw) > MaxRefreshLen || len(rest) < keyIDLen || !isKeyID(rest[:keyIDLen]) {
+		return Refresh{}, false
+	}
+	b, ok := decodeString(rest[keyIDLen:])
+	if !ok || len(b) < refreshHead || b[0] != refreshVersion {
+		return Refresh{}, false
+	}
+	user, session, names := int(b[9])+1, int(b[10])+1, b[refreshHead:]
+	if len(names) != user+session+sha256.Size {
+		return Refresh{}, false
+	}
+	r := Refresh{
+		User: names[:user], Session: names[user:][:session],
+		SecretID: rest[:keyIDLen], Number: binary.BigEndian.Uint64([]byte(b[1:9])),
+	}
+	if identity.CheckName(r.User) != nil || identity.CheckName(r.Session) != nil {
+		return Refresh{}, false
+	}
+	return r, true
+}
+
+// Sign returns the token. The same content and secret always make the same token.
+func (r Refresh) Sign(key *secret.Key) string {
+	b := make([]byte, 0, refreshHead+len(r.User)+len(r.Session)+sha256.Size)
+	b = binary.BigEndian.AppendUint64(append(b, refreshVersion), r.Number)
+	b = append(b, byte(len(r.User)-1), byte(len(r.Session)-1))
+	b = append(append(b, r.User...), r.Session...)
+	b = append(b, derive(key, forRefresh, r.SecretID+string(b))...)
+	return refreshPrefix + r.SecretID + base64url.EncodeToString(b)
+}
+
+// Genuine reports whether raw is what Sign returns. It compares in constant time.
+func (r Refresh) Genuine(raw string, key *secret.Key) bool {
+	return hmac.Equal([]byte(raw), []byte(r.Sign(key)))
+}
