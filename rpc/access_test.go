@@ -42,9 +42,14 @@ var whoMay = map[string]string{
 	"keyquorum.v1.LeaseService/Follow":               "verifier",
 	"keyquorum.v1.SessionService/List":               "operator",
 	"keyquorum.v1.SessionService/RevokeEverybody":    "operator",
+	"keyquorum.v1.LoginService/Login":                "issuer",
+	"keyquorum.v1.LoginService/Refresh":              "refresher issuer",
+	"keyquorum.v1.LoginService/Adopt":                "issuer",
+	"keyquorum.v1.LoginService/SetClaims":            "issuer",
+	"keyquorum.v1.LoginService/RevokeOthers":         "revoker operator",
 	"keyquorum.v1.ClusterService/Init":               "operator node",
 	"keyquorum.v1.ClusterService/Status":             "operator",
-	"keyquorum.v1.ClusterService/Members":            "verifier issuer revoker viewer operator auditor node",
+	"keyquorum.v1.ClusterService/Members":            "verifier issuer refresher revoker viewer operator auditor node",
 	"keyquorum.v1.ClusterService/Remove":             "operator",
 	"keyquorum.v1.ClusterService/TransferLeadership": "operator",
 	"keyquorum.v1.UpgradeService/Upgrade":            "operator",
@@ -69,7 +74,10 @@ var whoMay = map[string]string{
 	"keyquorum.peer.v1.MembershipService/Join":       "node",
 }
 
-var callerRoles = []identity.Role{identity.Verifier, identity.Issuer, identity.Revoker, identity.Viewer, identity.Operator, identity.Auditor}
+var callerRoles = []identity.Role{
+	identity.Verifier, identity.Issuer, identity.Refresher, identity.Revoker, identity.Viewer,
+	identity.Operator, identity.Auditor,
+}
 
 // secured is a server with access control over a fake node. Its API tokens are "token-ROLE".
 type secured struct {

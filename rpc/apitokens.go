@@ -17,12 +17,13 @@ import (
 
 // tokenRoles has the roles that an API token can have.
 var tokenRoles = map[v1.APIToken_Role]identity.Role{
-	v1.APIToken_VERIFIER: identity.Verifier,
-	v1.APIToken_ISSUER:   identity.Issuer,
-	v1.APIToken_OPERATOR: identity.Operator,
-	v1.APIToken_AUDITOR:  identity.Auditor,
-	v1.APIToken_REVOKER:  identity.Revoker,
-	v1.APIToken_VIEWER:   identity.Viewer,
+	v1.APIToken_VERIFIER:  identity.Verifier,
+	v1.APIToken_ISSUER:    identity.Issuer,
+	v1.APIToken_OPERATOR:  identity.Operator,
+	v1.APIToken_AUDITOR:   identity.Auditor,
+	v1.APIToken_REVOKER:   identity.Revoker,
+	v1.APIToken_VIEWER:    identity.Viewer,
+	v1.APIToken_REFRESHER: identity.Refresher,
 }
 
 // TokenRoles returns the roles in a valid request.
@@ -80,7 +81,7 @@ func checkCreateAPIToken(req *v1.CreateAPITokenRequest) error {
 	for i, r := range req.GetRoles() {
 		field := fmt.Sprintf("roles[%d]", i)
 		if _, ok := tokenRoles[r]; !ok {
-			return fault.Invalid(field, "must be VERIFIER, ISSUER, REVOKER, VIEWER, OPERATOR or AUDITOR")
+			return fault.Invalid(field, "must be VERIFIER, ISSUER, REFRESHER, REVOKER, VIEWER, OPERATOR or AUDITOR")
 		}
 		if slices.Contains(req.GetRoles()[:i], r) {
 			return fault.Invalid(field, "is given twice")

@@ -49,7 +49,7 @@ func (n *fakeNode) config() rpc.Config {
 	return rpc.Config{
 		Services: rpc.Services{
 			Tokens: n, Sessions: n, Leases: n, Cluster: n, Settings: n, Keyring: n, Access: n, Backup: n, Audit: audit, Clock: n, Freshness: n, Membership: n, PeerAudit: n,
-			Upgrade: n, Recovery: n,
+			Upgrade: n, Recovery: n, Logins: n,
 		},
 		Name: "n1", Ready: func() error { return n.ready }, Live: func() error { return n.live }, MayBeMember: n.mayBeMember,
 		Registry: prometheus.NewRegistry(),
@@ -118,6 +118,26 @@ func (n *fakeNode) VerifyBatch(ctx context.Context, req *v1.VerifyBatchRequest) 
 
 func (n *fakeNode) Issue(ctx context.Context, req *v1.IssueRequest) (*v1.IssueResponse, error) {
 	return answer(ctx, n, req, &v1.IssueResponse{Token: secretToken, KeyId: "key"})
+}
+
+func (n *fakeNode) Login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResponse, error) {
+	return answer(ctx, n, req, &v1.LoginResponse{})
+}
+
+func (n *fakeNode) Refresh(ctx context.Context, req *v1.RefreshRequest) (*v1.RefreshResponse, error) {
+	return answer(ctx, n, req, &v1.RefreshResponse{})
+}
+
+func (n *fakeNode) Adopt(ctx context.Context, req *v1.AdoptRequest) (*v1.AdoptResponse, error) {
+	return answer(ctx, n, req, &v1.AdoptResponse{})
+}
+
+func (n *fakeNode) SetClaims(ctx context.Context, req *v1.SetClaimsRequest) (*v1.SetClaimsResponse, error) {
+	return answer(ctx, n, req, &v1.SetClaimsResponse{})
+}
+
+func (n *fakeNode) RevokeOthers(ctx context.Context, req *v1.RevokeOthersRequest) (*v1.RevokeOthersResponse, error) {
+	return answer(ctx, n, req, &v1.RevokeOthersResponse{})
 }
 
 func (n *fakeNode) Rotate(ctx context.Context, req *v1.RotateRequest) (*v1.RotateResponse, error) {

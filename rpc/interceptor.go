@@ -122,7 +122,7 @@ func (g *guard) prepare(ctx context.Context, req connect.AnyRequest) (err error)
 		return err
 	}
 	c.origin = fsm.Origin{Actor: c.who.actor, Source: host(req.Peer().Addr), Node: g.node}
-	return nil
+	return c.who.checkFieldRoles(req.Any())
 }
 
 // check returns what is wrong with a request.

@@ -18,7 +18,7 @@ type Limits struct {
 	Reads int
 	// Writes are writes that callers send; 1024.
 	Writes int
-	// Revocations are Revoke, RevokeEverybody and RevokeAPIToken, which can take long; 512.
+	// Revocations are Revoke, RevokeOthers, RevokeEverybody, SetClaims and RevokeAPIToken, which can take long; 512.
 	Revocations int
 	// Bulk are larger VerifyBatches, lists and KeyringStatus; 64. Sessions are counted separately; 512.
 	Bulk int

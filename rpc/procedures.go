@@ -25,12 +25,14 @@ type procedure struct {
 
 // anyRole is for procedures that every known caller may call.
 var anyRole = []identity.Role{
-	identity.Verifier, identity.Issuer, identity.Revoker, identity.Viewer, identity.Operator, identity.Auditor, identity.Node,
+	identity.Verifier, identity.Issuer, identity.Refresher, identity.Revoker, identity.Viewer,
+	identity.Operator, identity.Auditor, identity.Node,
 }
 
 var (
 	verifier  = []identity.Role{identity.Verifier}
 	issuer    = []identity.Role{identity.Issuer}
+	refresher = []identity.Role{identity.Refresher, identity.Issuer}
 	revoker   = []identity.Role{identity.Revoker, identity.Operator}
 	viewer    = []identity.Role{identity.Viewer, identity.Operator}
 	operator  = []identity.Role{identity.Operator}
@@ -47,6 +49,16 @@ var procedures = map[string]procedure{
 	keyquorumv1connect.TokenServiceVerifyBatchProcedure: {bulk, verifier, anyLimits, checked(checkVerify)},
 	keyquorumv1connect.TokenServiceRevokeProcedure:      {revocations, revoker, scoped(limitRevoke), checked(checkRevoke)},
 	keyquorumv1connect.TokenServiceSessionsProcedure:    {sessions, viewer, scoped(limitUser), checked(checkUser)},
+
+	keyquorumv1connect.LoginServiceLoginProcedure:   {writes, issuer, scoped(limitLogin), checked(checkLogin)},
+	keyquorumv1connect.LoginServiceRefreshProcedure: {writes, refresher, scoped(limitRefresh), checked(checkRefresh)},
+	keyquorumv1connect.LoginServiceAdoptProcedure:   {writes, issuer, scoped(limitAdopt), checked(checkAdopt)},
+	keyquorumv1connect.LoginServiceRevokeOthersProcedure: {
+		revocations, revoker, scoped(limitUser), checked(checkRevokeOthers),
+	},
+	keyquorumv1connect.LoginServiceSetClaimsProcedure: {
+		revocations, issuer, scoped(limitSetClaims), checked(checkSetClaims),
+	},
 
 	keyquorumv1connect.LeaseServiceFollowProcedure: {follows, verifier, anyLimits, checked(checkFollow)},
 
@@ -99,7 +111,7 @@ var methods = func() map[string]protoreflect.MethodDescriptor {
 	all := make(map[string]protoreflect.MethodDescriptor)
 	for _, file := range []protoreflect.FileDescriptor{
 		v1.File_keyquorum_v1_recovery_proto,
-		v1.File_keyquorum_v1_backup_proto,
+		v1.File_keyquorum_v1_backup_proto, v1.File_keyquorum_v1_login_proto,
 		v1.File_keyquorum_v1_token_proto, v1.File_keyquorum_v1_session_proto, v1.File_keyquorum_v1_lease_proto, v1.File_keyquorum_v1_cluster_proto,
 		v1.File_keyquorum_v1_upgrade_proto,
 		v1.File_keyquorum_v1_access_proto, v1.File_keyquorum_v1_audit_proto, peerv1.File_keyquorum_peer_v1_peer_proto,

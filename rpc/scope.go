@@ -35,18 +35,25 @@ func limitUser(l *fsm.Limits, req interface{ GetUser() string }) error {
 	return allowUser(l, req.GetUser())
 }
 
-// limitRevoke trusts the user in a token that has not been verified yet: a forged or malformed token ends no session.
 func limitRevoke(l *fsm.Limits, req *v1.RevokeRequest) error {
 	if req.Token == nil {
 		return limitUser(l, req)
 	}
-	if user := token.ClaimedSubject(req.GetToken()); user != "" {
+	return allowToken(l, req.GetToken())
+}
+
+// allowToken trusts the user in a token that has not been verified yet: a forged or malformed token changes nothing.
+func allowToken(l *fsm.Limits, raw string) error {
+	if len(l.Users)+len(l.UserPrefixes) == 0 {
+		return nil
+	}
+	if user := token.ClaimedSubject(raw); user != "" {
 		return allowUser(l, user)
 	}
 	return nil
 }
 
-func limitIssue(l *fsm.Limits, req *v1.IssueRequest) error {
+func limitIssue(l *fsm.Limits, req issuance) error {
 	if err := limitUser(l, req); err != nil {
 		return err
 	}
@@ -62,6 +69,22 @@ func limitIssue(l *fsm.Limits, req *v1.IssueRequest) error {
 		return beyond("ttl", fmt.Sprintf("must not be longer than %v, the max-ttl of the API token", l.MaxTTL))
 	}
 	return nil
+}
+
+func limitLogin(l *fsm.Limits, req *v1.LoginRequest) error { return limitIssue(l, req) }
+
+func limitAdopt(l *fsm.Limits, req *v1.AdoptRequest) error { return limitIssue(l, req) }
+
+// limitRefresh leaves the limits on audiences and lifetimes to the leader, which opens the session.
+func limitRefresh(l *fsm.Limits, req *v1.RefreshRequest) error {
+	return allowToken(l, req.GetRefreshToken())
+}
+
+func limitSetClaims(l *fsm.Limits, req *v1.SetClaimsRequest) error {
+	if len(l.Audiences) > 0 && !slices.Contains(l.Audiences, req.GetAudience()) {
+		return beyond("audience", fmt.Sprintf("the API token is limited to %q", l.Audiences))
+	}
+	return limitUser(l, req)
 }
 
 func allowUser(l *fsm.Limits, user string) error {

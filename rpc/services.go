@@ -29,6 +29,8 @@ type Services struct {
 	Backup keyquorumv1connect.BackupServiceHandler
 	// Upgrade is not served if it is nil.
 	Upgrade keyquorumv1connect.UpgradeServiceHandler
+	// Logins is not served if it is nil.
+	Logins keyquorumv1connect.LoginServiceHandler
 
 	// The services that the nodes of a cluster call at each other.
 	Clock      peerv1connect.ClockServiceHandler
@@ -49,6 +51,9 @@ func (s Services) mount(mux *http.ServeMux, opts connect.HandlerOption) {
 	mux.Handle(keyquorumv1connect.NewKeyringServiceHandler(s.Keyring, opts))
 	mux.Handle(keyquorumv1connect.NewAccessServiceHandler(s.Access, opts))
 	mux.Handle(keyquorumv1connect.NewAuditServiceHandler(s.Audit, opts))
+	if s.Logins != nil {
+		mux.Handle(keyquorumv1connect.NewLoginServiceHandler(s.Logins, opts))
+	}
 	if s.Backup != nil {
 		mux.Handle(keyquorumv1connect.NewBackupServiceHandler(s.Backup, opts))
 	}

@@ -14,6 +14,8 @@ func unwrap(msg any) {
 	switch req := msg.(type) {
 	case *v1.RevokeRequest:
 		field = req.Token
+	case *v1.RefreshRequest:
+		field = &req.RefreshToken
 	case *v1.IssueRequest:
 		field = req.RenewsKeyId
 	case *v1.RevokeAPITokenRequest:

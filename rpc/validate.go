@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
@@ -27,10 +28,22 @@ const (
 )
 
 func checkIssue(req *v1.IssueRequest) error {
+	return cmp.Or(checkIssuance(req), checkOptional("session", req.GetSession()), checkRenews(req.RenewsKeyId))
+}
+
+// issuance is Issue, Login or Adopt.
+type issuance interface {
+	GetUser() string
+	GetLabel() string
+	GetTtl() *durationpb.Duration
+	GetAudience() []string
+	GetClaims() *structpb.Struct
+}
+
+func checkIssuance(req issuance) error {
 	return cmp.Or(
 		checkUser(req),
-		checkOptional("session", req.GetSession()),
-		checkRenews(req.RenewsKeyId),
+		checkOptional("label", req.GetLabel()),
 		checkDuration("ttl", req.GetTtl(), time.Millisecond),
 		token.CheckAudience(req.GetAudience()),
 		token.CheckClaims(req.GetClaims()),

@@ -24,8 +24,10 @@ type Role string
 const (
 	// Verifier may have tokens verified.
 	Verifier Role = "verifier"
-	// Issuer may have tokens issued.
+	// Issuer may have tokens issued, and do what a Refresher may.
 	Issuer Role = "issuer"
+	// Refresher may exchange refresh tokens, but cannot begin a session.
+	Refresher Role = "refresher"
 	// Revoker may revoke users' sessions, and rotate their keys.
 	Revoker Role = "revoker"
 	// Viewer may see one user's sessions.
@@ -41,10 +43,11 @@ const (
 // ParseRole returns the role with a name, which is in lower case.
 func ParseRole(name string) (Role, error) {
 	switch r := Role(name); r {
-	case Verifier, Issuer, Revoker, Viewer, Operator, Auditor, Node:
+	case Verifier, Issuer, Refresher, Revoker, Viewer, Operator, Auditor, Node:
 		return r, nil
 	}
-	return "", fmt.Errorf("unknown role %q: there are verifier, issuer, revoker, viewer, operator, auditor and node", name)
+	return "", fmt.Errorf(
+		"unknown role %q: there are verifier, issuer, refresher, revoker, viewer, operator, auditor and node", name)
 }
 
 // ErrNoIdentity means that a certificate does not say who its holder is to a cluster, or not in the one way that is accepted.

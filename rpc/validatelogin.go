@@ -1,0 +1,62 @@
+package rpc
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"time"
+
+	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/token"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+func checkLogin(req *v1.LoginRequest) error {
+	return cmp.Or(
+		checkIssuance(req),
+		checkOptional("session", req.GetSession()),
+		checkDuration("idle", req.GetIdle(), time.Millisecond),
+		checkDuration("max", req.GetMax(), time.Millisecond),
+		checkLen("requestId", len(req.GetRequestId()), maxText),
+	)
+}
+
+// checkRefresh lets a malformed token pass: that is no mistake of the caller, and the service asks for a new login.
+func checkRefresh(req *v1.RefreshRequest) error {
+	if req.GetRefreshToken() == "" {
+		return fault.Invalid("refreshToken", "must not be empty: send the newest one from Login or Refresh")
+	}
+	return checkOptional("audience", req.GetAudience())
+}
+
+func checkRevokeOthers(req *v1.RevokeOthersRequest) error {
+	if req.KeepSession == nil {
+		return fault.Invalid("keepSession", `must name the session to keep, or be "" for the unnamed one`)
+	}
+	return cmp.Or(checkUser(req), checkOptional("keepSession", req.GetKeepSession()))
+}
+
+// checkSetClaims refuses an empty session and absent claims: a missing value must not change more than was meant.
+func checkSetClaims(req *v1.SetClaimsRequest) error {
+	switch {
+	case req.Session != nil && req.GetSession() == "":
+		return fault.Invalid("session", "must not be empty: leave it out to change all sessions of the user")
+	case req.GetClaims() == nil:
+		return fault.Invalid("claims", "must be present: send {} to remove all claims")
+	}
+	return cmp.Or(
+		checkUser(req),
+		checkOptional("session", req.GetSession()),
+		checkOptional("audience", req.GetAudience()),
+		token.CheckClaims(req.GetClaims()),
+	)
+}
+
+func checkAdopt(req *v1.AdoptRequest) error {
+	switch {
+	case len(req.GetLegacyHash()) != sha256.Size:
+		return fault.Invalid("legacyHash", "must be a SHA-256 hash: 32 bytes, which JSON has in base64")
+	case !req.GetLegacyExpiresAt().IsValid():
+		return fault.Invalid("legacyExpiresAt", "must be the time when the legacy token expires")
+	}
+	return checkIssuance(req)
+}
