@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -19,26 +20,68 @@ var (
 	errTwoUsers  = fmt.Errorf("%w: it has valid tokens of different users", errUnclear)
 )
 
-// authenticate returns the user of a request, and whether its cookie is to be deleted.
-func (c *Client) authenticate(r *http.Request) (user *Verified, staleCookie bool, err error) {
+// authenticate returns the user of a request's access tokens, and the verdicts on all of them.
+func (c *Client) authenticate(r *http.Request) (*Verified, credentials, error) {
 	all, err := credentialsOf(r, c.cfg.CookieName)
+	if c.cfg.Legacy != nil && !errors.Is(err, errTooMany) {
+		all, err = c.withLegacyBearers(r, all, err)
+	}
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	ctx := r.Context()
-	if _, limited := ctx.Deadline(); !limited && len(all) > 1 { // one timeout for all tokens
+	if len(all) > 1 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, rpcclient.DefaultTimeout)
+		ctx, cancel = withDefaultTimeout(ctx)
 		defer cancel()
 	}
 	for i := range all {
 		one := &all[i]
 		if one.user, one.err = c.Verify(ctx, one.token); one.err != nil && !errors.Is(one.err, ErrInvalidToken) {
-			return nil, false, one.err
+			return nil, nil, one.err
 		}
 	}
-	user, err = all.user()
-	return user, all.staleCookie(), err
+	user, err := all.user()
+	return user, all, err
+}
+
+// withDefaultTimeout gives several calls one timeout, unless ctx has a deadline.
+func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, limited := ctx.Deadline(); limited {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, rpcclient.DefaultTimeout)
+}
+
+// withLegacyBearers amends the result of credentialsOf: legacy Bearer tokens count like other tokens, and legacy
+// cookies are left to exchangeCookies.
+func (c *Client) withLegacyBearers(r *http.Request, found credentials, err error) (credentials, error) {
+	var all credentials
+	bearers, _ := bearerTokens(r.Header.Values("Authorization"))
+	for _, token := range bearers {
+		if c.isLegacy(token) {
+			all = all.with(credential{token: token, inHeader: true})
+		}
+	}
+	for _, one := range found {
+		if !c.isLegacy(one.token) {
+			all = all.with(one)
+		}
+	}
+	switch {
+	case len(all) > maxCredentials:
+		return nil, errTooMany
+	case len(all) == 0:
+		return nil, cmp.Or(err, errNoToken)
+	}
+	return all, nil
+}
+
+// allowExchange reports whether other cookies may authenticate a request that has failed with err. A caller with a
+// Bearer token of a cluster manages its tokens itself, and has to learn that this one is invalid.
+func (all credentials) allowExchange(err error) bool {
+	return (errors.Is(err, errNoToken) || errors.Is(err, ErrInvalidToken) || errors.Is(err, errMalformed)) &&
+		!slices.ContainsFunc(all, func(one credential) bool { return one.inHeader && hasTokenHeader(one.token) })
 }
 
 // user selects among verified credentials: a valid Bearer token, or else the newest valid cookie.
@@ -63,9 +106,7 @@ func (all credentials) user() (*Verified, error) {
 		return nil, cmp.Or(rejected, foreign)
 	}
 	for _, one := range all {
-		if one.user != nil && one.user.Session != best.user.Session {
-			one.user.other, best.user.other = best.user.other, one.user
-		}
+		best.user.link(one.user)
 	}
 	return best.user, nil
 }

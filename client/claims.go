@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
 
 // registered has the names of the claims that the cluster sets.
@@ -73,6 +75,16 @@ func (v *Verified) claimsJSON(without []string) ([]byte, error) {
 		delete(claims, name)
 	}
 	return json.Marshal(claims)
+}
+
+// encodeClaims converts claims for a request; nil stays nil. renews is the token to renew, or nil.
+func encodeClaims(claims any, renews *Verified) (encoded *structpb.Struct, err error) {
+	if claims != nil {
+		if encoded, err = rpcclient.Claims(claims); err == nil {
+			err = dropCopied(encoded.GetFields(), renews)
+		}
+	}
+	return encoded, err
 }
 
 // dropCopied removes the registered claims that were read from a token, since the cluster sets them anew. Those that

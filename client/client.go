@@ -4,7 +4,7 @@
 //	kq, err := client.New(client.FromEnv())
 //	…
 //	defer kq.Close()
-//	mux.HandleFunc("POST /login", logIn)  // checks the password, calls kq.Issue, and sets kq.Cookie
+//	mux.HandleFunc("POST /login", logIn)  // checks the password, and calls kq.Issue and kq.SetCookies
 //	mux.Handle("/", kq.Require(app))      // who gets to app has shown a valid token
 //
 // Three kinds of errors need different answers. With ErrInvalidToken, the user has to log in again. With ErrUnavailable, nobody can tell
@@ -43,6 +43,7 @@ type Config struct {
 	Audience string
 	// CookieName is the name of the cookie with the token. The default is DefaultCookieName, or "__Secure-session" with
 	// a CookieDomain or a CookiePath other than "/": browsers allow neither for a name that begins with __Host-.
+	// The refresh cookie is "__Host-refresh" or "__Secure-refresh"; any other name gets the suffix "-refresh".
 	CookieName string
 	// CookieDomain, such as "example.com", shares the cookie with all subdomains, each of which can then read and
 	// replace it. By default only the host that set the cookie gets it.
@@ -51,6 +52,14 @@ type Config struct {
 	CookiePath string
 	// CookieSameSite is the cookie's SameSite attribute; by default http.SameSiteLaxMode.
 	CookieSameSite http.SameSite
+	// NoRefresh makes Require, Identify and Optional ignore the refresh cookie. Set it if this service lacks the role
+	// refresher, or if the cookies of its responses do not reach the browser.
+	NoRefresh bool
+	// Legacy lets Verify and the middleware accept the JWTs that the application signed itself, until the cluster's
+	// adopt-until: see docs/ADOPTING.md. The service needs the role issuer.
+	Legacy LegacyVerifier
+	// LegacyCookie is where browsers have these tokens. Without it, the middleware accepts them only as Bearer tokens.
+	LegacyCookie LegacyCookie
 	// Preflight gets the CORS preflights that reach Require, Identify or Optional: OPTIONS requests with Origin and
 	// Access-Control-Request-Method. They are not authenticated, so it must not call a guarded handler. If it is nil,
 	// they are treated like other requests.
@@ -78,6 +87,9 @@ type Client struct {
 	memory  *memory
 	batcher *batcher
 	log     *failureLog
+	adopted *adoptedTokens
+
+	refreshCookieName string
 }
 
 // New returns a client. It does not connect, and reads the files that cfg names. The error names all that is wrong with cfg.
@@ -89,7 +101,7 @@ func New(cfg Config) (*Client, error) {
 		}
 	}
 	addresses, err := cfg.addresses()
-	if err := errors.Join(err, cfg.check(), cfg.checkCookie()); err != nil {
+	if err := errors.Join(err, cfg.check(), cfg.checkCookie(), cfg.checkLegacy()); err != nil {
 		return nil, err
 	}
 	nodes, err := rpcclient.New(addresses, cfg.options()...)
@@ -100,7 +112,10 @@ func New(cfg Config) (*Client, error) {
 	memory := newMemory(nodes, max(0, cmp.Or(cfg.MaxKept, 1<<16)))
 	memory.log = newFailureLog(cfg.Logger)
 	batcher := &batcher{nodes: nodes, audience: cfg.Audience, callerID: memory.callerID}
-	return &Client{cfg, nodes, memory, batcher, memory.log}, nil
+	return &Client{
+		cfg: cfg, nodes: nodes, memory: memory, batcher: batcher, log: memory.log,
+		adopted: &adoptedTokens{tokens: map[legacyHash]*Token{}}, refreshCookieName: refreshCookieName(cfg.CookieName),
+	}, nil
 }
 
 // check returns all that is wrong with the fields that rpcclient does not know by their names.

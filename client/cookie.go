@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -15,8 +16,22 @@ const (
 	scopedCookieName = "__Secure-session"
 )
 
-// Cookie returns the cookie that stores the token in a browser until it expires; nil deletes the cookie. Scripts cannot
+// SetCookies stores a token and its refresh token in a browser; nil deletes both. Use it at every login and logout: a
+// token of a session that cannot refresh deletes the refresh cookie, which could be the previous user's. It also
+// deletes Config.LegacyCookie, and sets "Cache-Control: no-store". The Token of a failed call changes nothing.
+func (c *Client) SetCookies(w http.ResponseWriter, t *Token) {
+	if t != nil && t.text.Empty() {
+		return
+	}
+	c.deleteLegacyCookie(w)
+	http.SetCookie(w, c.Cookie(t))
+	http.SetCookie(w, c.RefreshCookie(t))
+	forbidCaching(w.Header())
+}
+
+// Cookie returns the cookie that stores the access token until it expires; nil deletes the cookie. Scripts cannot
 // read it. By default, requests from other sites have it only if they follow a link, so let no GET change anything.
+// If any of your logins uses WithRefresh, call SetCookies instead.
 //
 // Browsers ignore it without HTTPS, except on localhost. Safari ignores it there too: for tests with Safari, set
 // another CookieName, and the cookie's Secure to false.
@@ -27,12 +42,54 @@ func (c *Client) Cookie(t *Token) *http.Cookie {
 	}
 	switch {
 	case t == nil:
-	case t.text.Empty(): // of an Issue or Renew that failed
+	case t.text.Empty(): // of a call that failed
 		return &http.Cookie{}
 	default:
 		cookie.Value, cookie.MaxAge = t.Reveal(), int(t.life.Seconds())
 	}
 	return cookie
+}
+
+// RefreshCookie returns the other cookie that SetCookies sets, for frameworks without an http.ResponseWriter. If the
+// browser is to keep its refresh cookie, the result has no name, and http.SetCookie ignores it.
+func (c *Client) RefreshCookie(t *Token) *http.Cookie {
+	cookie := c.Cookie(nil) //nolint:gosec // G124: Cookie sets the attributes
+	cookie.Name = c.refreshCookieName
+	switch {
+	case t == nil:
+	case t.RevealRefresh() != "":
+		cookie.Value, cookie.MaxAge = t.RevealRefresh(), max(1, int(t.sessionLife.Seconds()))
+	case t.refreshable || t.text.Empty():
+		return &http.Cookie{}
+	}
+	return cookie
+}
+
+func refreshCookieName(access string) string {
+	if access == DefaultCookieName || access == scopedCookieName {
+		access = strings.TrimSuffix(access, "-session")
+	}
+	return access + "-refresh"
+}
+
+func setsCookie(h http.Header, name string) bool {
+	return slices.ContainsFunc(h["Set-Cookie"], func(line string) bool { return strings.HasPrefix(line, name+"=") })
+}
+
+// forbidCaching keeps a response out of all caches, including those that prefer a header of their own.
+func forbidCaching(h http.Header) {
+	value := "no-store"
+	if strings.Contains(h.Get("Cache-Control"), "no-transform") { // event streams depend on it
+		value += ", no-transform"
+	}
+	for name := range h {
+		switch lower := strings.ToLower(name); {
+		case strings.HasSuffix(lower, "cache-control"), lower == "surrogate-control", lower == "edge-control",
+			lower == "x-accel-expires", lower == "expires":
+			delete(h, name)
+		}
+	}
+	h.Set("Cache-Control", value)
 }
 
 func (c *Config) setCookieDefaults() {

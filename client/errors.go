@@ -73,7 +73,7 @@ func explained(op string, err error) error {
 	mine.Op = op
 	e := &Error{Field: cause.Field, RequestID: cause.RequestID, kind: ErrUnavailable, cause: &mine}
 	switch kind := cause.Kind(); {
-	case errors.Is(kind, rpcclient.ErrConflict): // only a renewal can have one
+	case errors.Is(kind, rpcclient.ErrConflict): // of a renewal, a refresh or an adoption
 		e.kind = ErrInvalidToken
 	case errors.Is(kind, rpcclient.ErrResourceExhausted) && cause.RetryAt.IsZero():
 		e.kind = nil

@@ -17,6 +17,10 @@ import (
 //
 // A request with several tokens passes if at least one is valid and all valid ones belong to one user. A cookie with
 // an invalid token is deleted, unless a valid cookie has the same name. Cookies of other applications are ignored.
+//
+// Without a valid token or a Bearer token, it uses the refresh cookie. next then gets the new access cookie in the
+// request, and the response sets the new cookies with "Cache-Control: no-store", unless next sets one of them itself.
+// If next takes over 100 s for its headers, the browser keeps its refresh cookie. No failure deletes that cookie.
 func (c *Client) Require(next http.Handler) http.Handler {
 	return c.guard(next, func(error) bool { return false })
 }
@@ -31,9 +35,12 @@ func (c *Client) Identify(next http.Handler) http.Handler {
 // token as a guest's: FromContext returns nil. If a token cannot be verified, the status is still 503, so that an
 // outage does not look like a logout.
 func (c *Client) Optional(next http.Handler) http.Handler {
-	return c.guard(next, func(err error) bool {
-		return errors.Is(err, errNoToken) || errors.Is(err, ErrInvalidToken) || errors.Is(err, errUnclear)
-	})
+	return c.guard(next, isUnauthenticated)
+}
+
+// isUnauthenticated reports whether err is about a request's credentials, and not about the cluster or this service.
+func isUnauthenticated(err error) bool {
+	return errors.Is(err, errNoToken) || errors.Is(err, ErrInvalidToken) || errors.Is(err, errUnclear)
 }
 
 // verifiedKey is the key of the user in a request's context.
@@ -57,8 +64,17 @@ func (c *Client) guard(next http.Handler, isGuest func(error) bool) http.Handler
 			c.cfg.Preflight.ServeHTTP(w, r)
 			return
 		}
-		v, staleCookie, err := c.authenticate(r)
-		if staleCookie {
+		v, all, err := c.authenticate(r)
+		if err != nil && all.allowExchange(err) {
+			var e *exchange
+			if v, e, err = c.exchangeCookies(r, err); err == nil {
+				r = r.WithContext(NewContext(r.Context(), v))
+				r.Header = c.withAccessCookie(r.Header, e.token, all)
+				c.serveExchanged(w, r, next, e)
+				return
+			}
+		}
+		if all.staleCookie() && (err == nil || isUnauthenticated(err)) {
 			http.SetCookie(w, c.Cookie(nil))
 			w.Header().Set("Cache-Control", "no-store") // a shared cache would delete the cookies of other users
 		}

@@ -18,19 +18,27 @@ const logInterval = 10 * time.Second
 type failureLog struct {
 	logger                       *slog.Logger
 	unavailable, invalid, denied rate.Sometimes
-	uncached                     rate.Sometimes
+	uncached, unrefreshed        rate.Sometimes
 }
 
 func newFailureLog(logger *slog.Logger) *failureLog {
 	l := &failureLog{logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
 	l.unavailable.Interval, l.invalid.Interval, l.denied.Interval = logInterval, logInterval, logInterval
-	l.uncached.Interval = logInterval
+	l.uncached.Interval, l.unrefreshed.Interval = logInterval, logInterval
 	return l
 }
 
 // notCaching logs why nodes have to verify every token.
 func (l *failureLog) notCaching(reason string) {
 	l.uncached.Do(func() { l.logger.Warn("keyquorum: verifications are not cached", "reason", reason) })
+}
+
+// notRefreshing logs why the middleware ignores a refresh cookie.
+func (l *failureLog) notRefreshing(err error) {
+	l.unrefreshed.Do(func() {
+		l.logger.Warn("keyquorum: this service cannot use a refresh cookie; if that is intended, turn refreshing off",
+			"error", err)
+	})
 }
 
 // record logs err if an operator may have to act, and returns it.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -13,9 +15,14 @@ type Session struct {
 	ID string
 	// StartedAt is when the session began, RenewedAt when its newest token was issued, and ExpiresAt when its last token expires.
 	StartedAt, RenewedAt, ExpiresAt time.Time
+	// Label is what WithLabel got.
+	Label string `json:",omitempty"`
+	// RefreshExpiresAt is when the session ends unless it is refreshed; zero if it has no refresh token.
+	RefreshExpiresAt time.Time `json:",omitzero"`
 }
 
-// Sessions returns the sessions of a user that have valid tokens, at most 1000, ordered by ID. They can be those of other services too.
+// Sessions returns the sessions of a user that have valid access or refresh tokens, at most 1000, ordered by ID.
+// They can be those of other services too.
 func (c *Client) Sessions(ctx context.Context, user string) ([]Session, error) {
 	res, err := c.nodes.Sessions(ctx, &v1.SessionsRequest{User: user})
 	if err != nil {
@@ -23,9 +30,20 @@ func (c *Client) Sessions(ctx context.Context, user string) ([]Session, error) {
 	}
 	all := make([]Session, len(res.GetSessions()))
 	for i, s := range res.GetSessions() {
-		all[i] = Session{s.GetSession(), s.GetStartedAt().AsTime(), s.GetRenewedAt().AsTime(), s.GetExpiresAt().AsTime()}
+		all[i] = Session{
+			ID: s.GetSession(), Label: s.GetLabel(), StartedAt: timeOf(s.GetStartedAt()),
+			RenewedAt: timeOf(s.GetRenewedAt()), ExpiresAt: timeOf(s.GetExpiresAt()),
+			RefreshExpiresAt: timeOf(s.GetRefreshExpiresAt()),
+		}
 	}
 	return all, nil
+}
+
+func timeOf(t *timestamppb.Timestamp) time.Time {
+	if t == nil {
+		return time.Time{}
+	}
+	return t.AsTime()
 }
 
 // Logout ends the session of a verified token, also the unnamed one. Once it has returned nil, nobody accepts a token of that
@@ -46,6 +64,22 @@ func (c *Client) Logout(ctx context.Context, v *Verified) error {
 		return c.RevokeSession(ctx, v.User, v.Session)
 	}
 	return c.revoke(ctx, "Logout", &v1.RevokeRequest{User: v.User, Unnamed: true})
+}
+
+// LogoutOthers ends all sessions of the user except that of v, as Logout does. That includes the unnamed session, and
+// those of other services.
+func (c *Client) LogoutOthers(ctx context.Context, v *Verified) error {
+	if err := v.check(); err != nil {
+		return err
+	}
+	_, err := c.nodes.RevokeOthers(ctx, &v1.RevokeOthersRequest{User: v.User, KeepSession: &v.Session})
+	return c.log.record(ctx, explained("LogoutOthers", err))
+}
+
+// RevokeToken ends the session of an access token or a refresh token, as Logout does. The token may have expired. It is
+// no error if the session has ended already. For a legacy token, use Logout or RevokeUser.
+func (c *Client) RevokeToken(ctx context.Context, token string) error {
+	return c.revoke(ctx, "RevokeToken", &v1.RevokeRequest{Token: &token})
 }
 
 // RevokeSession ends one session of a user, as Logout does. An empty id is refused. It is no error if there is no such session.

@@ -7,24 +7,45 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/secret"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// Token is a token that was issued to a user. It does not print or encode its text. With an error, Issue and Renew return an empty one: its
-// Cookie changes nothing, so that a browser keeps the token that it has.
+// Token is an access token that was issued to a user, perhaps with a refresh token. It prints and encodes neither.
+// With an error, calls return an empty one: its cookies change nothing, so that a browser keeps the tokens that it has.
 type Token struct {
-	// ExpiresAt is when the token expires, by the cluster's time. Its session can end before.
+	// ExpiresAt is when the access token expires, by the cluster's time. Its session can end before.
 	ExpiresAt time.Time
+	// Session is the id of the session; empty for the unnamed session.
+	Session string `json:",omitempty"`
 
-	text secret.Text
-	life time.Duration
+	text, refresh     secret.Text
+	life, sessionLife time.Duration
+	// refreshable means that the session has refresh tokens, even if refresh is empty.
+	refreshable bool
+}
+
+// issued is a response with an access token.
+type issued interface {
+	GetToken() string
+	GetIssuedAt() *timestamppb.Timestamp
+	GetExpiresAt() *timestamppb.Timestamp
+}
+
+func newToken(res issued, session string) *Token {
+	expires := res.GetExpiresAt().AsTime()
+	life := expires.Sub(res.GetIssuedAt().AsTime())
+	return &Token{ExpiresAt: expires, Session: session, text: secret.NewText(res.GetToken()), life: life}
 }
 
 // Reveal returns the token's text, to be sent to the user alone. Whoever has it can act as the user.
 func (t *Token) Reveal() string { return t.text.Reveal() }
+
+// RevealRefresh returns the refresh token, to be sent to one device alone. It is empty if the session has none, or if
+// the device is to keep the one that it has.
+func (t *Token) RevealRefresh() string { return t.refresh.Reveal() }
 
 // IssueOption changes the token that Issue and Renew make.
 type IssueOption func(*v1.IssueRequest)
@@ -32,19 +53,23 @@ type IssueOption func(*v1.IssueRequest)
 // InSession begins or continues the session with this id. Each session can be ended by itself. By default a user has one session, the
 // unnamed session. Renew ignores it.
 //
-// The id is text of at most 256 bytes, without control characters, and no secret. Use a new one for each log-in. It can also say what a user
-// would like to read in a list: rand.Text() + " Firefox on Linux".
+// The id is text of at most 256 bytes, without control characters, and no secret. Use a new one for each log-in.
 func InSession(id string) IssueOption { return func(r *v1.IssueRequest) { r.Session = id } }
 
 // WithTTL sets the token's lifetime, in whole seconds, rounded up. By default, and with 0, it is the cluster's
 // default-ttl, 15 minutes unless changed. It can be from min-ttl to max-ttl, 1 s to 24 hours unless changed.
-func WithTTL(d time.Duration) IssueOption {
-	return func(r *v1.IssueRequest) {
-		if r.Ttl = nil; d != 0 {
-			r.Ttl = durationpb.New(d)
-		}
+func WithTTL(d time.Duration) IssueOption { return func(r *v1.IssueRequest) { r.Ttl = unlessZero(d) } }
+
+func unlessZero(d time.Duration) *durationpb.Duration {
+	if d == 0 {
+		return nil
 	}
+	return durationpb.New(d)
 }
+
+// WithLabel describes the session in the list of Sessions, as in "Firefox on Linux": at most 256 bytes, without control
+// characters. The label is not in the token. Without this option, a session keeps its label.
+func WithLabel(label string) IssueOption { return func(r *v1.IssueRequest) { r.Label = &label } }
 
 // KeepTTL makes Renew give the new token the lifetime of the present one, to within a second. It overrides WithTTL.
 // Issue ignores it.
@@ -62,6 +87,10 @@ func (c *Client) Issue(ctx context.Context, user string, claims any, options ...
 		return &Token{}, explained("Issue", err)
 	}
 	req.User = user
+	if login := asLogin(req); login != nil {
+		token, err := c.login(ctx, login)
+		return token, c.log.record(ctx, err)
+	}
 	token, err := c.issue(ctx, "Issue", req)
 	return token, c.log.record(ctx, err)
 }
@@ -76,6 +105,9 @@ func (c *Client) Renew(ctx context.Context, v *Verified, claims any, options ...
 	req, keepTTL, err := newIssueRequest(c.cfg.Audience, claims, options, v)
 	if err != nil {
 		return &Token{}, explained("Renew", err)
+	}
+	if asLogin(req) != nil {
+		return &Token{}, refused("options", "a renewal cannot add a refresh token: pass WithRefresh to Issue")
 	}
 	req.User, req.Session, req.RenewsKeyId = v.User, v.Session, &v.keyID
 	likely, other := v.ttl()
@@ -115,13 +147,8 @@ func newIssueRequest(
 	if keepTTL = req.RenewsKeyId == keepTTLMark; keepTTL {
 		req.RenewsKeyId = nil
 	}
-	if claims == nil {
-		return req, keepTTL, nil
-	}
-	if req.Claims, err = rpcclient.Claims(claims); err != nil {
-		return nil, false, err
-	}
-	return req, keepTTL, dropCopied(req.GetClaims().GetFields(), renews)
+	req.Claims, err = encodeClaims(claims, renews)
+	return req, keepTTL, err
 }
 
 // maxCookie is how many bytes the name and the value of a cookie can have together. Browsers drop larger ones without a word.
@@ -132,9 +159,14 @@ func (c *Client) issue(ctx context.Context, op string, req *v1.IssueRequest) (*T
 	if err != nil {
 		return &Token{}, explained(op, err)
 	}
-	if size := len(c.cfg.CookieName) + len(res.GetToken()); size > maxCookie {
-		return &Token{}, refused("claims", fmt.Sprintf("the token does not fit into a cookie, by %d bytes: issue it with fewer claims", size-maxCookie))
+	return c.fitting(newToken(res, req.GetSession()))
+}
+
+// fitting returns t if it fits into a cookie.
+func (c *Client) fitting(t *Token) (*Token, error) {
+	if excess := len(c.cfg.CookieName) + len(t.Reveal()) - maxCookie; excess > 0 {
+		why := fmt.Sprintf("the token does not fit into a cookie, by %d bytes: issue it with fewer claims", excess)
+		return &Token{}, refused("claims", why)
 	}
-	expires := res.GetExpiresAt().AsTime()
-	return &Token{ExpiresAt: expires, text: secret.NewText(res.GetToken()), life: expires.Sub(res.GetIssuedAt().AsTime())}, nil
+	return t, nil
 }

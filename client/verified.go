@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/secret"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -24,6 +26,7 @@ type Verified struct {
 	IssuedAt, ExpiresAt time.Time
 
 	keyID string
+	token secret.Text
 	// payload is the token's middle part, as the token has it; empty if Verify has not made this value.
 	payload secret.Text
 	// other links the user's other sessions for which the same request had valid tokens.
@@ -50,6 +53,8 @@ func decode(payload secret.Text, into any) error {
 // Verify verifies a token. A nil error means that it is valid. It returns ErrInvalidToken if it is not, and ErrUnavailable if nobody can
 // tell now. A token that was verified before is usually verified in the client's own memory, in less than a microsecond: once a call that
 // ends its session has returned, it is refused here too.
+//
+// With Config.Legacy it also accepts legacy tokens. The result then describes an access token of their session.
 func (c *Client) Verify(ctx context.Context, token string) (*Verified, error) {
 	return c.verify(ctx, token, new(Verified)) // short enough to be inlined: then new costs no allocation where the caller does not keep it
 }
@@ -59,6 +64,23 @@ func (c *Client) verify(ctx context.Context, token string, v *Verified) (*Verifi
 	if c.memory.verified(token, v) {
 		return v, nil
 	}
+	if c.isLegacy(token) {
+		v, err := c.verifyLegacy(ctx, token)
+		return v, c.log.record(ctx, err)
+	}
+	return c.askNodes(ctx, token, v)
+}
+
+// verifyAccess is Verify without Config.Legacy.
+func (c *Client) verifyAccess(ctx context.Context, token string) (*Verified, error) {
+	v := new(Verified)
+	if c.memory.verified(token, v) {
+		return v, nil
+	}
+	return c.askNodes(ctx, token, v)
+}
+
+func (c *Client) askNodes(ctx context.Context, token string, v *Verified) (*Verified, error) {
 	if !wellFormed(token) {
 		return nil, invalid(v1.VerifyResponse_MALFORMED)
 	}
@@ -69,9 +91,31 @@ func (c *Client) verify(ctx context.Context, token string, v *Verified) (*Verifi
 	case !res.GetValid():
 		return nil, invalid(res.GetReason())
 	}
+	if err := v.set(token, res); err != nil {
+		return nil, c.log.record(ctx, err)
+	}
+	c.memory.keep(token, v, res.GetKept())
+	return v, nil
+}
+
+// description is a node's response about a valid token.
+type description interface {
+	GetUser() string
+	GetSession() string
+	GetKeyId() string
+	GetIssuedAt() *timestamppb.Timestamp
+	GetExpiresAt() *timestamppb.Timestamp
+}
+
+// set makes v the user of a valid token.
+func (v *Verified) set(token string, res description) error {
+	token = strings.Clone(token) // it can be a part of a long header
+	_, rest, _ := strings.Cut(token, ".")
+	payload, _, _ := strings.Cut(rest, ".")
 	*v = Verified{
-		User: res.GetUser(), Session: res.GetSession(), IssuedAt: res.GetIssuedAt().AsTime(), ExpiresAt: res.GetExpiresAt().AsTime(),
-		keyID: res.GetKeyId(), payload: secret.NewText(strings.Clone(strings.Split(token, ".")[1])),
+		User: res.GetUser(), Session: res.GetSession(), keyID: res.GetKeyId(),
+		IssuedAt: res.GetIssuedAt().AsTime(), ExpiresAt: res.GetExpiresAt().AsTime(),
+		token: secret.NewText(token), payload: secret.NewText(payload),
 	}
 	var of struct {
 		User    string `json:"sub"`
@@ -79,10 +123,16 @@ func (c *Client) verify(ctx context.Context, token string, v *Verified) (*Verifi
 	}
 	if decode(v.payload, &of) != nil || of.User != v.User || of.Session != v.Session || v.keyID == "" {
 		cause := errors.New("the verdict is about another token: does a proxy mix up answers?")
-		return nil, c.log.record(ctx, &Error{kind: ErrUnavailable, cause: cause})
+		return &Error{kind: ErrUnavailable, cause: cause}
 	}
-	c.memory.keep(token, v, res.GetKept())
-	return v, nil
+	return nil
+}
+
+// link makes Logout of v end the session of other too.
+func (v *Verified) link(other *Verified) {
+	if other != nil && other.Session != v.Session {
+		other.other, v.other = v.other, other
+	}
 }
 
 // invalid returns ErrInvalidToken with the node's reason.

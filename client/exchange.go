@@ -1,0 +1,113 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
+)
+
+// exchange has the tokens that the middleware got for a refresh cookie or a legacy cookie.
+type exchange struct {
+	token   *Token
+	adopted bool
+	// began is before the cluster was asked.
+	began time.Time
+}
+
+// exchangeCookies authenticates a request without a valid access token, for which reason is the error. If no cookie
+// helps, the result wraps only that error: a dead refresh cookie is never deleted, so it must not lock a guest out.
+func (c *Client) exchangeCookies(r *http.Request, reason error) (*Verified, *exchange, error) {
+	all := c.exchangeableCookies(r)
+	switch {
+	case len(all) == 0:
+		return nil, nil, reason
+	case len(all) > maxCredentials:
+		return nil, nil, errTooMany
+	}
+	ctx, cancel := withDefaultTimeout(r.Context())
+	defer cancel()
+	var user *Verified
+	e := &exchange{began: time.Now()}
+	for _, one := range all {
+		legacy, exchangeOne := !isRefreshToken(one.token), c.refreshUser
+		if legacy {
+			if user != nil && !e.adopted {
+				break
+			}
+			exchangeOne = c.adoptUser
+		}
+		switch v, token, err := exchangeOne(ctx, one.token); {
+		case errors.Is(err, ErrInvalidToken):
+			reason = fmt.Errorf("%w; a cookie was not exchanged: %s", reason, err.Error())
+		case err != nil:
+			return nil, nil, c.log.record(ctx, err)
+		case user == nil:
+			user, e.token, e.adopted = v, token, legacy
+		case v.User != user.User:
+			return nil, nil, errTwoUsers
+		default:
+			user.link(v)
+		}
+	}
+	if user == nil {
+		return nil, nil, reason
+	}
+	return user, e, nil
+}
+
+// exchangeableCookies returns the refresh tokens in a request's cookies, and then the legacy tokens.
+func (c *Client) exchangeableCookies(r *http.Request) (all credentials) {
+	for _, cookie := range r.CookiesNamed(c.refreshCookieName) {
+		if !c.cfg.NoRefresh && isRefreshToken(cookie.Value) {
+			all = all.with(credential{token: cookie.Value, inCookie: true})
+		}
+	}
+	for _, cookie := range r.CookiesNamed(c.cfg.LegacyCookie.Name) {
+		if c.isLegacy(cookie.Value) {
+			all = all.with(credential{token: cookie.Value, inCookie: true})
+		}
+	}
+	return all
+}
+
+// refreshUser exchanges a refresh cookie. If this service or its cluster cannot refresh, the cookie counts as invalid:
+// a service that only verifies must not fail because another one on its host uses refresh tokens.
+func (c *Client) refreshUser(ctx context.Context, token string) (*Verified, *Token, error) {
+	res, err := c.refresh(ctx, token)
+	switch {
+	case errors.Is(err, rpcclient.ErrPermissionDenied), errors.Is(err, rpcclient.ErrUnimplemented),
+		errors.Is(err, rpcclient.ErrFailedPrecondition), errors.Is(err, rpcclient.ErrInvalidArgument):
+		c.log.notRefreshing(err)
+		return nil, nil, fmt.Errorf("%w: %w", ErrInvalidToken, err)
+	case err != nil:
+		return nil, nil, err
+	}
+	// The refresh is the verification. Another one could fail after a concurrent SetClaims, and look like a logout.
+	v := new(Verified)
+	return v, newRefreshable(res), v.set(res.GetToken(), res)
+}
+
+// withAccessCookie returns a copy of a request's header with token in place of the invalid access cookies. So neither
+// an inner guard nor a service behind a reverse proxy has to refresh again.
+func (c *Client) withAccessCookie(header http.Header, token *Token, old credentials) http.Header {
+	pairs := []string{c.cfg.CookieName + "=" + token.Reveal()}
+	for _, line := range header.Values("Cookie") {
+		for pair := range strings.SplitSeq(line, ";") {
+			pair = strings.TrimSpace(pair)
+			value, ours := strings.CutPrefix(pair, c.cfg.CookieName+"=")
+			isStale := func(one credential) bool { return one.token == strings.Trim(value, `"`) && !one.isForeign() }
+			if pair != "" && (!ours || !slices.ContainsFunc(old, isStale)) {
+				pairs = append(pairs, pair)
+			}
+		}
+	}
+	header = header.Clone()
+	header.Set("Cookie", strings.Join(pairs, "; "))
+	return header
+}

@@ -1,0 +1,94 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/keyquorum/keyquorum/internal/secret"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// WithRefresh makes Issue begin a session with a refresh token, which outlasts its access tokens. Deliver both tokens
+// with SetCookies; the middleware then refreshes them. The session has a random id, unless InSession names one, which
+// replaces a session with that id. Renew refuses this option, and such sessions.
+//
+// The session ends when it was not refreshed for idle, and at the latest maxAge after the login. idle is at least twice
+// the token's lifetime, or 0 for no limit. A maxAge of 0 is the cluster's max-session, 30 days unless changed.
+func WithRefresh(idle, maxAge time.Duration) IssueOption {
+	// An IssueRequest has no fields for the limits, so it carries them as unknown fields. It is never sent with them.
+	limits, _ := proto.Marshal(&v1.LoginRequest{Idle: durationpb.New(idle), Max: durationpb.New(maxAge)}) // cannot fail
+	return func(r *v1.IssueRequest) { r.ProtoReflect().SetUnknown(limits) }
+}
+
+// asLogin converts a request that WithRefresh has changed. It returns nil for any other.
+func asLogin(req *v1.IssueRequest) *v1.LoginRequest {
+	var limits v1.LoginRequest
+	if proto.Unmarshal(req.ProtoReflect().GetUnknown(), &limits) != nil || limits.GetMax() == nil {
+		return nil
+	}
+	return &v1.LoginRequest{
+		User: req.GetUser(), Session: req.GetSession(), Label: req.Label,
+		Ttl: req.GetTtl(), Audience: req.GetAudience(), Claims: req.GetClaims(),
+		Idle: unlessZero(limits.GetIdle().AsDuration()), Max: unlessZero(limits.GetMax().AsDuration()),
+	}
+}
+
+func (c *Client) login(ctx context.Context, req *v1.LoginRequest) (*Token, error) {
+	res, err := c.nodes.Login(ctx, req)
+	if err != nil {
+		return &Token{}, explained("Issue", err)
+	}
+	return c.fitting(newRefreshable(res))
+}
+
+// Refresh exchanges a refresh token for an access token. The middleware does this for cookies; call it for devices that
+// store their tokens themselves. If the result's RevealRefresh is not empty, it must replace the device's refresh token
+// at once; otherwise the device keeps the one that it has. Never give one result to two requests.
+//
+// It is safe to retry. It returns ErrInvalidToken if the token is forged or for another audience, if its session has
+// ended, or if it was reused, which ends the session. The service needs the role refresher or issuer.
+func (c *Client) Refresh(ctx context.Context, refreshToken string) (*Token, error) {
+	res, err := c.refresh(ctx, refreshToken)
+	if err != nil {
+		return &Token{}, c.log.record(ctx, err)
+	}
+	return newRefreshable(res), nil
+}
+
+const refreshPrefix = "kqr_"
+
+var errNotRefreshToken = fmt.Errorf("%w: a refresh token is %s followed by base64url, and at most %d bytes long",
+	ErrInvalidToken, refreshPrefix, maxCookie)
+
+func isRefreshToken(s string) bool {
+	return strings.HasPrefix(s, refreshPrefix) && len(s) <= maxCookie && consistsOf(s, "-_")
+}
+
+func (c *Client) refresh(ctx context.Context, token string) (*v1.RefreshResponse, error) {
+	if !isRefreshToken(token) {
+		return nil, errNotRefreshToken
+	}
+	res, err := c.nodes.Refresh(ctx, &v1.RefreshRequest{RefreshToken: token, Audience: &c.cfg.Audience})
+	return res, explained("Refresh", err)
+}
+
+// refreshable is a response of Login, Refresh or Adopt.
+type refreshable interface {
+	issued
+	GetSession() string
+	GetRefreshToken() string
+	GetSessionExpiresAt() *timestamppb.Timestamp
+}
+
+func newRefreshable(res refreshable) *Token {
+	t := newToken(res, res.GetSession())
+	t.refreshable, t.refresh = true, secret.NewText(res.GetRefreshToken())
+	t.sessionLife = res.GetSessionExpiresAt().AsTime().Sub(res.GetIssuedAt().AsTime())
+	return t
+}
