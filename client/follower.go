@@ -16,7 +16,7 @@ const (
 	firstOff, lastOff = time.Minute, time.Hour
 	// maxFollow is the timeout of a request. A node holds one for less than a lease, which is at most 10 s.
 	maxFollow = 10 * time.Second
-	// idle is the time without verifications after which a client returns its lease and stops polling.
+	// idle is the time without verifications after which a client without watches returns its lease and stops polling.
 	idle = 10 * time.Second
 	// After more than maxUncacheable uncacheable verdicts in a row, the client follows another node.
 	maxUncacheable = 8
@@ -61,7 +61,7 @@ func (m *memory) follow() {
 	f := follower{memory: m, retry: firstRetry, off: firstOff}
 	for m.life.Err() == nil {
 		switch {
-		case f.isIdle():
+		case f.isIdle() && f.watches.release():
 			f.leave(m.life)
 			select {
 			case <-m.life.Done():
@@ -74,7 +74,7 @@ func (m *memory) follow() {
 			}
 			f.abandon()
 		case since(f.current.begun, time.Now()) > renewal:
-			f.leave(m.life)
+			f.move()
 		}
 		sleep(m.life, f.request())
 	}
@@ -91,9 +91,9 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// isIdle reports whether there has been no verification for a while.
+// isIdle reports whether there has been no use for the cache for a while.
 func (f *follower) isIdle() bool {
-	if n := f.stats.hits.Load() + f.stats.misses.Load(); n != f.verifications || len(f.missed) > 0 {
+	if n := f.stats.hits.Load() + f.stats.misses.Load(); n != f.verifications && f.half > 0 || len(f.missed) > 0 {
 		select {
 		case <-f.missed:
 		default:
@@ -109,7 +109,7 @@ func (f *follower) request() (wait time.Duration) {
 		f.current = newRegistration()
 		f.id.Store(f.current.id)
 	} else if !f.current.cacheKnown {
-		f.current.cacheKnown = f.dropOthers()
+		f.current.cacheKnown = f.dropOthers() && f.watches.notedFor(f.current.id)
 	}
 	ctx, cancel := context.WithTimeout(f.life, maxFollow)
 	defer cancel()
@@ -127,11 +127,14 @@ func (f *follower) request() (wait time.Duration) {
 		f.reset()
 		return 0
 	}
+	doubtful := f.watches.apply(res)
 	f.apply(res, asked, f.seen)
+	f.watches.settle(doubtful)
 	f.seen = max(f.seen, res.GetThrough())
-	if old := f.abandoned; old.state != seeking { // apply has replaced its lease; its node may be slow to respond
+	// apply has replaced the old lease. For watches, the old node must hold up revocations until the new one does.
+	if old := f.abandoned; old.state != seeking && (res.GetLease() != nil || f.watches.isEmpty()) {
 		f.abandoned = registration{}
-		f.ended.Go(func() { old.goodbye(f.life, f.nodes) })
+		f.ended.Go(func() { old.goodbye(f.life, f.nodes) }) // its node may be slow to respond
 	}
 	return f.advance(res, address)
 }
@@ -149,7 +152,7 @@ func (f *follower) advance(res *v1.FollowResponse, address string) (wait time.Du
 		}
 		f.leave(f.life)
 	case res.GetLease() == nil: // the node shuts down, or has forgotten the client
-		f.leave(f.life)
+		f.move()
 		return f.backOff()
 	default:
 		f.renewed(res, address)
@@ -164,6 +167,7 @@ func (f *follower) renewed(res *v1.FollowResponse, address string) {
 		f.uncacheable.Store(0) // nothing could be cached until now
 	}
 	r.state, r.address, f.retry = following, address, firstRetry
+	f.watches.setSeeking(false)
 	if r.leases++; r.leases >= steady {
 		f.misrouted, f.moves, f.off = 0, 0, firstOff
 	}
@@ -192,6 +196,7 @@ func (f *follower) backOff() (wait time.Duration) {
 // suspend turns caching off, and returns for how long.
 func (f *follower) suspend(reason string) (wait time.Duration) {
 	f.reset()
+	f.watches.setSeeking(false)
 	f.log.notCaching(reason)
 	wait, f.off = f.off, min(2*f.off, lastOff)
 	return wait
@@ -204,8 +209,18 @@ func (f *follower) reset() {
 	f.seen, f.misrouted = 0, 0
 }
 
+// move ends the registration in order to make a new one. With watches, the goodbye waits for the next lease.
+func (f *follower) move() {
+	if f.watches.release() {
+		f.leave(f.life)
+	} else {
+		f.abandon()
+	}
+}
+
 // abandon starts looking for another node. The lease stays in use meanwhile.
 func (f *follower) abandon() {
+	f.watches.setSeeking(true)
 	if f.current.state != seeking {
 		f.current, f.abandoned = registration{}, f.current
 	}

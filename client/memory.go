@@ -31,8 +31,9 @@ type memory struct {
 	// id identifies the client to the followed node; nil before the first request. Only the follower changes it.
 	id atomic.Pointer[callerID]
 	*verdicts
-	stats struct{ hits, misses, dropped atomic.Uint64 }
-	// missed wakes an idle follower after a cache miss.
+	watches *watches
+	stats   struct{ hits, misses, dropped atomic.Uint64 }
+	// missed wakes an idle follower after a cache miss, or for a new watch.
 	missed chan struct{}
 	// uncacheable counts consecutive verdicts that could not be cached, usually because another node was faster than
 	// the followed one.
@@ -58,7 +59,7 @@ type lease struct {
 
 func newMemory(nodes *rpcclient.Client, most int) *memory {
 	m := &memory{nodes: nodes, verdicts: newVerdicts(most), gone: make(map[string]struct{}), missed: make(chan struct{}, 1)}
-	m.log = newFailureLog(nil)
+	m.log, m.watches = newFailureLog(nil), newWatches(m)
 	m.life, m.end = context.WithCancel(context.Background()) //nolint:forbidigo // it outlives every call
 	return m
 }
@@ -98,17 +99,40 @@ func (m *memory) figures() Stats {
 	return s
 }
 
+// leasedTime returns the latest that the cluster's time can be, and false if there is no lease.
+func (m *memory) leasedTime() (time.Time, bool) {
+	l := m.lease.Load()
+	if l == nil {
+		return time.Time{}, false
+	}
+	passed := since(l.asked, time.Now())
+	return l.time.Add(passed + passed/9), passed < l.length
+}
+
+// holder returns the client's id while it has a lease, and nil otherwise.
+func (m *memory) holder() *callerID {
+	if _, leased := m.leasedTime(); !leased {
+		return nil
+	}
+	return m.id.Load()
+}
+
+// wake starts the follower, or ends its idleness.
+func (m *memory) wake() {
+	m.start.Do(func() { m.ended.Go(m.follow) })
+	select {
+	case m.missed <- struct{}{}:
+	default:
+	}
+}
+
 // keep keeps a verdict, unless its key may have ended since.
 func (m *memory) keep(token string, v *Verified, of *v1.Kept) {
 	m.stats.misses.Add(1)
 	if m.half == 0 {
 		return
 	}
-	m.start.Do(func() { m.ended.Go(m.follow) })
-	select {
-	case m.missed <- struct{}{}:
-	default:
-	}
+	m.wake()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	id := m.id.Load()
@@ -127,7 +151,7 @@ func (m *memory) keep(token string, v *Verified, of *v1.Kept) {
 
 // callerID returns the id for verifications whose verdict is to be kept; nil if there is none.
 func (m *memory) callerID() []byte {
-	if id := m.id.Load(); id != nil {
+	if id := m.id.Load(); id != nil && m.half > 0 {
 		return id[:]
 	}
 	return nil
@@ -156,6 +180,7 @@ func (m *memory) apply(res *v1.FollowResponse, asked time.Time, seen uint64) {
 // forget ends the lease, drops all verdicts, and keeps none until there is another answer.
 func (m *memory) forget() {
 	m.lease.Store(nil)
+	m.watches.forget()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.clear()
@@ -163,6 +188,7 @@ func (m *memory) forget() {
 }
 
 func (m *memory) close() {
+	m.watches.close() // before the goodbye
 	m.end()
 	m.start.Do(func() {}) // a verification that is under way starts nothing any more
 	m.ended.Wait()

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,7 +51,7 @@ func (v *verdicts) get(token string) *verdict {
 func (v *verdicts) put(token string, made *verdict) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.add(strings.Clone(token), made) // it can be part of a long header
+	v.add(token, made)
 }
 
 // add adds a recent verdict. The lock is held.

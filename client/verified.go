@@ -94,7 +94,7 @@ func (c *Client) askNodes(ctx context.Context, token string, v *Verified) (*Veri
 	if err := v.set(token, res); err != nil {
 		return nil, c.log.record(ctx, err)
 	}
-	c.memory.keep(token, v, res.GetKept())
+	c.memory.keep(v.token.Reveal(), v, res.GetKept())
 	return v, nil
 }
 

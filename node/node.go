@@ -196,7 +196,7 @@ func (n *Node) build() {
 	n.Services.Tokens, n.Services.Sessions, n.Services.Leases = tokens, tokens, n.leases
 	n.Services.Keyring, n.Services.Membership = n.keyring, membership{n.members, n.space}
 	n.Services.Cluster = &cluster{n.members, n.logTime, n}
-	n.Services.Upgrade = n.members
+	n.Services.Upgrade, n.Services.Watches = n.members, tokens
 	n.Services.Settings = &settings.Service{Leader: leader, View: n.fsm.View, Unfounded: n.members.Unfounded, Propose: n.propose}
 	n.access = &access.Service{
 		Leader: leader, State: n.fsm.State, Age: n.freshness.Age, Propose: n.propose, Settle: n.settle,

@@ -48,7 +48,8 @@ func (n *fakeNode) config() rpc.Config {
 	audit := fakeAudit{n}
 	return rpc.Config{
 		Services: rpc.Services{
-			Tokens: n, Sessions: n, Leases: n, Cluster: n, Settings: n, Keyring: n, Access: n, Backup: n, Audit: audit, Clock: n, Freshness: n, Membership: n, PeerAudit: n,
+			Watches: n,
+			Tokens:  n, Sessions: n, Leases: n, Cluster: n, Settings: n, Keyring: n, Access: n, Backup: n, Audit: audit, Clock: n, Freshness: n, Membership: n, PeerAudit: n,
 			Upgrade: n, Recovery: n, Logins: n,
 		},
 		Name: "n1", Ready: func() error { return n.ready }, Live: func() error { return n.live }, MayBeMember: n.mayBeMember,
@@ -214,6 +215,10 @@ func (n *fakeNode) RetireMasterKey(ctx context.Context, req *v1.RetireMasterKeyR
 
 func (n *fakeNode) CreateAPIToken(ctx context.Context, req *v1.CreateAPITokenRequest) (*v1.CreateAPITokenResponse, error) {
 	return answer(ctx, n, req, &v1.CreateAPITokenResponse{Token: "kq_x", Id: "x"})
+}
+
+func (n *fakeNode) Alive(ctx context.Context, req *v1.AliveRequest) (*v1.AliveResponse, error) {
+	return answer(ctx, n, req, &v1.AliveResponse{})
 }
 
 func (n *fakeNode) CreateBackup(ctx context.Context, req *v1.CreateBackupRequest) (*v1.CreateBackupResponse, error) {

@@ -61,6 +61,7 @@ var procedures = map[string]procedure{
 	},
 
 	keyquorumv1connect.LeaseServiceFollowProcedure: {follows, verifier, anyLimits, checked(checkFollow)},
+	keyquorumv1connect.WatchServiceAliveProcedure:  {reads, verifier, anyLimits, checked(checkAlive)},
 
 	keyquorumv1connect.SessionServiceListProcedure:            {bulk, operator, noLimits, checked(checkListSessions)},
 	keyquorumv1connect.SessionServiceRotateProcedure:          {writes, revoker, scoped(limitUser), checked(checkRotate)},
@@ -113,7 +114,7 @@ var methods = func() map[string]protoreflect.MethodDescriptor {
 		v1.File_keyquorum_v1_recovery_proto,
 		v1.File_keyquorum_v1_backup_proto, v1.File_keyquorum_v1_login_proto,
 		v1.File_keyquorum_v1_token_proto, v1.File_keyquorum_v1_session_proto, v1.File_keyquorum_v1_lease_proto, v1.File_keyquorum_v1_cluster_proto,
-		v1.File_keyquorum_v1_upgrade_proto,
+		v1.File_keyquorum_v1_upgrade_proto, v1.File_keyquorum_v1_watch_proto,
 		v1.File_keyquorum_v1_access_proto, v1.File_keyquorum_v1_audit_proto, peerv1.File_keyquorum_peer_v1_peer_proto,
 	} {
 		for s := range file.Services().Len() {

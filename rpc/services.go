@@ -25,6 +25,8 @@ type Services struct {
 	Keyring  keyquorumv1connect.KeyringServiceHandler
 	Access   keyquorumv1connect.AccessServiceHandler
 	Audit    keyquorumv1connect.AuditServiceHandler
+	// Watches is optional.
+	Watches keyquorumv1connect.WatchServiceHandler
 	// Backup is optional.
 	Backup keyquorumv1connect.BackupServiceHandler
 	// Upgrade is not served if it is nil.
@@ -53,6 +55,9 @@ func (s Services) mount(mux *http.ServeMux, opts connect.HandlerOption) {
 	mux.Handle(keyquorumv1connect.NewAuditServiceHandler(s.Audit, opts))
 	if s.Logins != nil {
 		mux.Handle(keyquorumv1connect.NewLoginServiceHandler(s.Logins, opts))
+	}
+	if s.Watches != nil {
+		mux.Handle(keyquorumv1connect.NewWatchServiceHandler(s.Watches, opts))
 	}
 	if s.Backup != nil {
 		mux.Handle(keyquorumv1connect.NewBackupServiceHandler(s.Backup, opts))

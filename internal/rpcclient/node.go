@@ -17,6 +17,7 @@ type node struct {
 	keyquorumv1connect.SessionServiceClient
 	keyquorumv1connect.LeaseServiceClient
 	keyquorumv1connect.LoginServiceClient
+	keyquorumv1connect.WatchServiceClient
 	keyquorumv1connect.BackupServiceClient
 	keyquorumv1connect.ClusterServiceClient
 	keyquorumv1connect.UpgradeServiceClient
@@ -39,6 +40,7 @@ func (c *Client) newNode(address string) *node {
 		SessionServiceClient:  keyquorumv1connect.NewSessionServiceClient(c.http, address, c.options...),
 		LeaseServiceClient:    keyquorumv1connect.NewLeaseServiceClient(c.http, address, c.options...),
 		LoginServiceClient:    keyquorumv1connect.NewLoginServiceClient(c.http, address, c.options...),
+		WatchServiceClient:    keyquorumv1connect.NewWatchServiceClient(c.http, address, c.options...),
 		BackupServiceClient:   keyquorumv1connect.NewBackupServiceClient(c.http, address, c.options...),
 		ClusterServiceClient:  keyquorumv1connect.NewClusterServiceClient(c.http, address, c.options...),
 		UpgradeServiceClient:  keyquorumv1connect.NewUpgradeServiceClient(c.http, address, c.options...),
