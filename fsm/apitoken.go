@@ -41,11 +41,14 @@ type Limits struct {
 	Audiences []string
 	// MaxTTL is the longest lifetime of an issued token, in whole milliseconds.
 	MaxTTL time.Duration
+	// MaxSession is the longest lifetime of a session that can refresh. With MaxTTL and without MaxSession, no such
+	// session can begin. It needs format 2, and Login enforces it.
+	MaxSession time.Duration
 }
 
 // IsZero reports whether there is no limit.
 func (l *Limits) IsZero() bool {
-	return len(l.Users)+len(l.UserPrefixes)+len(l.Audiences) == 0 && l.MaxTTL == 0
+	return len(l.Users)+len(l.UserPrefixes)+len(l.Audiences) == 0 && l.MaxTTL == 0 && l.MaxSession == 0
 }
 
 func (l *Limits) check() *Refusal {
@@ -66,10 +69,10 @@ func (l *Limits) check() *Refusal {
 			}
 		}
 	}
-	if l.MaxTTL == 0 {
-		return nil
-	}
-	return checkDuration("limits.maxTtl", l.MaxTTL, MaxLifetime)
+	return cmp.Or(
+		checkOptionalDuration("limits.maxTtl", l.MaxTTL, MaxLifetime),
+		checkOptionalDuration("limits.maxSession", l.MaxSession, MaxSessionLifetime),
+	)
 }
 
 // check returns a refusal if no state would accept the token.
@@ -115,6 +118,7 @@ func (t *APIToken) fields(c *codec) {
 	c.texts(9, "user_prefixes", &t.Limits.UserPrefixes)
 	c.texts(10, "audiences", &t.Limits.Audiences)
 	c.duration(11, "max_ttl_ms", &t.Limits.MaxTTL)
+	c.duration(12, "max_session_ms", &t.Limits.MaxSession)
 }
 
 // PutAPIToken adds a token. The entry determines Created and Creator. If there are MaxAPITokens already, the one that ended first is
@@ -225,11 +229,15 @@ func (d *draft) caller() (i int, used, found bool) {
 
 // defaultTTL returns the lifetime of a token that is issued without one.
 func (d *draft) defaultTTL() time.Duration {
-	ttl := d.settings.DefaultTTL
-	if i, _, found := d.caller(); found && d.apiTokens[i].Limits.MaxTTL != 0 {
-		ttl = min(ttl, d.apiTokens[i].Limits.MaxTTL)
+	return min(d.settings.DefaultTTL, cmp.Or(d.callerLimits().MaxTTL, MaxLifetime))
+}
+
+// callerLimits returns the limits of the API token that the present command comes from, if any.
+func (d *draft) callerLimits() Limits {
+	if i, _, found := d.caller(); found {
+		return d.apiTokens[i].Limits
 	}
-	return ttl
+	return Limits{}
 }
 
 // checkCaller refuses a command if it comes from an API token that was revoked or has expired. So it is the order of the log that
@@ -317,10 +325,6 @@ func (t *APIToken) values() []audit.Change {
 	if !t.Expires.IsZero() {
 		expires = t.Expires.UTC().Format(time.RFC3339)
 	}
-	maxTTL := ""
-	if t.Limits.MaxTTL != 0 {
-		maxTTL = inSeconds(t.Limits.MaxTTL)
-	}
 	return []audit.Change{
 		{Name: "name", To: t.Name},
 		{Name: "roles", To: strings.Join(t.Roles, ",")},
@@ -328,8 +332,16 @@ func (t *APIToken) values() []audit.Change {
 		{Name: "users", To: quoted(t.Limits.Users)},
 		{Name: "userPrefixes", To: quoted(t.Limits.UserPrefixes)},
 		{Name: "audiences", To: quoted(t.Limits.Audiences)},
-		{Name: "maxTtl", To: maxTTL},
+		{Name: "maxTtl", To: limitText(t.Limits.MaxTTL)},
+		{Name: "maxSession", To: limitText(t.Limits.MaxSession)},
 	}
+}
+
+func limitText(d time.Duration) string {
+	if d == 0 {
+		return ""
+	}
+	return inSeconds(d)
 }
 
 // quoted returns the names in quotation marks, since they can have commas. strconv.Quote would depend on the version of Go, and audit

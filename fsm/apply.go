@@ -33,7 +33,7 @@ func (d *draft) command(c *Command) Result {
 		r = Result{Err: refusal}
 	}
 	r.Position, r.Revision = d.position, d.revision
-	if Binds(c.Op) {
+	if hasTrait(c.Op, binds|mayBind) {
 		r.Verifiers = d.Verifiers()
 	}
 	return r
@@ -47,10 +47,12 @@ func (d *draft) check(c *Command) *Refusal {
 		return &Refusal{Code: CodeFounded, Message: "the cluster has been founded already"}
 	case !founding && !d.Founded():
 		return &Refusal{Code: CodeNotFounded, Message: "the cluster has not been founded yet"}
+	case RequiredFormat(c.Op) > d.Format():
+		return &Refusal{Code: CodeFormat, Message: `the cluster's format is too old for this: run "keyquorum upgrade"`}
 	case NeedsTime(c.Op) && !d.timed:
 		return &Refusal{Code: CodeNeedTime, Message: "the cluster's time is not known"}
 	}
-	if _, issue := c.Op.(Issue); issue && d.endAfter != 0 {
+	if hasTrait(c.Op, issues) && d.endAfter != 0 {
 		return &Refusal{Code: CodeNeedTime, Message: "the cluster's time was set back, and tokens that are dated ahead are being ended: try again in some seconds"}
 	}
 	if r := c.check(); r != nil {

@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"cmp"
 	"strconv"
+	"time"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
 )
@@ -58,7 +60,21 @@ func settingsChanges(old, s *Settings) []audit.Change {
 	if old != nil {
 		before = old.values()
 	}
-	return differing(before, s.values())
+	changes := differing(before, s.values())
+	return append(changes, differing(cmp.Or(old, &Settings{}).format2Values(), s.format2Values())...)
+}
+
+// format2Values are left out of a founding's record if they are the defaults, as format 1 requires.
+func (s *Settings) format2Values() []audit.Change {
+	adoptUntil := ""
+	if !s.AdoptUntil.IsZero() {
+		adoptUntil = s.AdoptUntil.UTC().Format(time.RFC3339Nano)
+	}
+	return []audit.Change{
+		{Name: "maxSession", To: inSeconds(s.SessionLifetime())},
+		{Name: "sessionsPerUser", To: strconv.Itoa(s.SessionLimit())},
+		{Name: "adoptUntil", To: adoptUntil},
+	}
 }
 
 func (s *Settings) values() []audit.Change {

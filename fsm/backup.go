@@ -2,10 +2,11 @@ package fsm
 
 import "slices"
 
-// WithoutSessions returns v without its sessions and their keys.
+// WithoutSessions returns v without its sessions and their keys. Marked users go too, so adoption is closed.
 func (v *View) WithoutSessions() *View {
 	bare := emptyView()
 	bare.head = v.head
+	bare.adoptionClosed = !v.settings.AdoptUntil.IsZero()
 	return bare
 }
 
@@ -14,15 +15,29 @@ func (v *View) WithoutSessions() *View {
 //
 // Comparing states covers every operation that ends a key: also a rotation in strict mode, a log-in that displaces a
 // session, and a log-out that names a key which v does not have yet.
+//
+// A session whose claims have changed ends: the old ones may be revoked, and the new ones may not be committed.
 func (v *View) WithRevocationsOf(later *View) *View {
 	d := edit(v, false)
 	for s := range v.sessions.All() {
 		switch kept := later.surviving(s); {
+		case kept == nil && refreshable(d.details, s.name) != nil:
+			d.dropKeys(s)
 		case kept == nil:
 			d.drop(s)
 		case kept != s:
 			d.put(s, kept)
 		}
+	}
+	for p := range v.details.All() {
+		if t := p.unpack(); t.refreshes() && !later.continues(t) {
+			s, _ := d.directory().get(t.name)
+			d.drop(s)
+		}
+	}
+	// Adoption can have opened in later, with logouts that v knows nothing of.
+	if d.settings.AdoptUntil.IsZero() && !later.settings.AdoptUntil.IsZero() && d.Format() == later.Format() {
+		d.settings.AdoptUntil, d.adoptionClosed = later.settings.AdoptUntil, true
 	}
 	tokens := slices.Clone(v.apiTokens)
 	for i := range tokens {
@@ -32,6 +47,14 @@ func (v *View) WithRevocationsOf(later *View) *View {
 	}
 	d.replaceAPITokens(tokens)
 	return d.finish()
+}
+
+// continues reports whether v still has t, a session of an earlier state that can refresh, with the same claims, and
+// has not found it to be dated ahead.
+func (v *View) continues(t *detail) bool {
+	now := refreshable(&v.details, t.name)
+	return now != nil && now.LastingID() == t.LastingID() && now.Renewed >= t.Renewed &&
+		(v.endAfter == 0 || t.Renewed <= v.endAfter)
 }
 
 // surviving returns s, a session of an earlier state, with only the keys that v still has; nil if there are none, or

@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"time"
 	"unicode/utf8"
 
 	"github.com/keyquorum/keyquorum/internal/identity"
@@ -42,6 +43,25 @@ func checkSession(id string) *Refusal {
 	}
 	if err := identity.CheckName(id); err != nil {
 		return invalid("session", "%v", err)
+	}
+	return nil
+}
+
+// checkLabel accepts nil, and an empty label.
+func checkLabel(label *string) *Refusal {
+	if label == nil || *label == "" {
+		return nil
+	}
+	if err := identity.CheckName(*label); err != nil {
+		return invalid("label", "%v", err)
+	}
+	return nil
+}
+
+// checkTime accepts the zero time.
+func checkTime(field string, t time.Time) *Refusal {
+	if !t.IsZero() && (t.Before(time.UnixMilli(1)) || t.After(time.UnixMilli(maxTime))) {
+		return invalid(field, "must be in the years 1970 to 9999")
 	}
 	return nil
 }

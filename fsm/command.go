@@ -52,7 +52,7 @@ type Result struct {
 	Verifiers Verifiers
 	// Key is the session's active key after Issue and Rotate.
 	Key Key
-	// Ended is how many sessions a Revoke or a RevokeEverybody has ended, or an Issue, because the user had too many.
+	// Ended is how many sessions the command has ended, also because the user had too many.
 	Ended int
 	// IssuedAt and ExpiresAt are the times of an issued token, in whole seconds.
 	IssuedAt, ExpiresAt time.Time
@@ -66,6 +66,10 @@ type Result struct {
 	Made []APIToken
 	// Rewrapped is the number of keys that a Rewrap has changed.
 	Rewrapped int
+	// Grant is set after Login and Refresh.
+	Grant *Grant
+	// Changed is the number of sessions that a SetClaims has changed, and Plain that of those that cannot refresh.
+	Changed, Plain int
 }
 
 // Verifiers are the nodes that may still verify tokens with a given state or an earlier one. Callers must not change the slices.
@@ -87,7 +91,7 @@ type Expired struct {
 	// Rotated active keys. Lag has the time for which each of them was due.
 	Rotated int
 	Lag     []time.Duration
-	// Deleted old keys.
+	// Deleted old keys, and keys of sessions that became dormant.
 	Deleted int
 	// Ended sessions.
 	Ended int

@@ -50,7 +50,7 @@ func (d *draft) digest() uint64 {
 		return 0
 	}
 	c.b = binary.BigEndian.AppendUint64(c.b, d.tokensHash)
-	c.b = binary.BigEndian.AppendUint64(c.b, d.sum.total)
+	c.b = binary.BigEndian.AppendUint64(c.b, d.sum.total+d.markSum)
 	return max(1, xxhash.Sum64(c.b))
 }
 

@@ -14,6 +14,11 @@ type draft struct {
 	sum      sessionSum
 	sessions *cowtree.Edit[string, *Session]
 	due      *cowtree.Edit[event, event]
+	details  *cowtree.Edit[string, packed]
+	limits   *cowtree.Edit[event, event]
+	dormant  int
+	marks    *cowtree.Edit[string, string]
+	markSum  uint64
 	changed  bool
 	// trail has the audit records of the changes.
 	trail trail
@@ -35,6 +40,11 @@ func edit(v *View, keepTrail bool) *draft {
 		sum:      sessionSum{total: v.sum},
 		sessions: v.sessions.Edit(),
 		due:      v.due.Edit(),
+		details:  v.details.Edit(),
+		limits:   v.limits.Edit(),
+		dormant:  v.dormant,
+		marks:    v.marks.Edit(),
+		markSum:  v.markSum,
 	}
 }
 
@@ -47,10 +57,15 @@ func (d *draft) finish() *View {
 		sum:      d.sum.total,
 		sessions: d.sessions.Tree(),
 		due:      d.due.Tree(),
+		details:  d.details.Tree(),
+		limits:   d.limits.Tree(),
+		dormant:  d.dormant,
+		marks:    d.marks.Tree(),
+		markSum:  d.markSum,
 	}
 }
 
-// put replaces old, which is nil for a new session, with s.
+// put replaces old, which is nil for a new or dormant session, with s.
 func (d *draft) put(old, s *Session) {
 	d.sessions.Put(s)
 	d.keys += s.keys()
@@ -65,13 +80,29 @@ func (d *draft) put(old, s *Session) {
 			return
 		}
 		d.due.Delete(old.event())
+	} else if _, ok := d.details.Get(s.name); ok {
+		d.dormant--
 	}
 	d.due.Put(s.event())
 }
 
-// drop removes a session with its keys, and counts it as a change.
-func (d *draft) drop(s *Session) {
+// drop removes a session, and counts it as a change. It returns the number of its keys, including a secret.
+func (d *draft) drop(s *Session) uint64 {
+	before := d.keys
+	d.dropDetail(s.name)
+	d.dropKeys(s)
+	return uint64(before - d.keys)
+}
+
+// dropKeys removes the signing keys of a session, and counts it as a change.
+func (d *draft) dropKeys(s *Session) {
 	d.revision++
+	if s.Dormant() {
+		return
+	}
+	if _, ok := d.details.Get(s.name); ok {
+		d.dormant++
+	}
 	d.sessions.Delete(s.name)
 	d.keys -= s.keys()
 	d.sealed.add(s, -1)

@@ -16,7 +16,7 @@ type endedKeys struct {
 	since uint64
 }
 
-// EndedKey is a key that ended early, by the entry at Position.
+// EndedKey is a key or a lasting id that ended early, by the entry at Position.
 type EndedKey struct {
 	Position uint64
 	ID       KeyID
@@ -63,13 +63,14 @@ func (s *Session) Until(k *Key, mode Mode) int64 {
 	return k.Latest
 }
 
-// revoked notes that the keys of a session were revoked. It does not matter whether their tokens have expired: by another clock, they may not
-// have.
+// revoked notes that the keys and the lasting id of a session are revoked. It does not matter whether they have
+// expired: by another clock, they may not have. Call it before the session is dropped.
 func (d *draft) revoked(s *Session) {
-	for _, k := range []*Key{&s.Active, s.Old} {
-		if k != nil {
-			d.ended = append(d.ended, EndedKey{d.position, k.ID, s.User()})
-		}
+	for _, k := range s.signingKeys() {
+		d.ended = append(d.ended, EndedKey{d.position, k.ID, s.User()})
+	}
+	if t := refreshable(d.details, s.name); t != nil {
+		d.ended = append(d.ended, EndedKey{d.position, t.LastingID(), s.User()})
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // Entry is a log entry with the commands of one group commit.
@@ -66,6 +68,14 @@ func (e *Entry) fields(c *codec) {
 func (c *codec) format(format *uint32) {
 	if number(c, 1, "format", format, math.MaxUint32); c.err == nil {
 		c.err = checkFormat(*format)
+	}
+}
+
+// roundedDuration is for a duration that a caller has chosen.
+func (c *codec) roundedDuration(n protowire.Number, name string, d *time.Duration) {
+	rounded := roundUp(*d)
+	if c.duration(n, name, &rounded); c.reading {
+		*d = rounded
 	}
 }
 

@@ -43,7 +43,7 @@ func (op Expire) apply(d *draft, r *Result) *Refusal {
 	for i := range op.Items {
 		item := &op.Items[i]
 		s, ok := d.session(item.User, item.Session)
-		if !ok || !d.expire(s, item.Candidate, &r.Expired) {
+		if !ok || s.Dormant() || !d.expire(s, item.Candidate, &r.Expired) {
 			r.Expired.Skipped++
 		}
 	}
@@ -53,6 +53,9 @@ func (op Expire) apply(d *draft, r *Result) *Refusal {
 // expire returns false if nothing is due.
 func (d *draft) expire(s *Session, c *Candidate, done *Expired) bool {
 	switch {
+	case d.settings.ends(s, d.now) && refreshable(d.details, s.name) != nil:
+		d.sleep(s, audit.Expiry)
+		done.Deleted += s.keys()
 	case d.settings.ends(s, d.now):
 		d.end(s, audit.Expiry)
 		done.Ended++
@@ -76,9 +79,18 @@ func (d *draft) expire(s *Session, c *Candidate, done *Expired) bool {
 
 // end ends a session, with an audit record of its own.
 func (d *draft) end(s *Session, why audit.Reason) {
-	d.drop(s)
 	d.endEarly(s, nil)
+	d.dropFor(s, why)
+}
+
+// revokeFor is like end, for a session that nobody may accept any longer, by whatever clock.
+func (d *draft) revokeFor(s *Session, why audit.Reason) {
+	d.revoked(s)
+	d.dropFor(s, why)
+}
+
+func (d *draft) dropFor(s *Session, why audit.Reason) {
 	record := about(s, &s.Active, why)
-	record.Kind, record.Keys = audit.SessionEnded, uint64(s.keys())
+	record.Kind, record.Keys = audit.SessionEnded, d.drop(s)
 	d.audit(record)
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
+	"github.com/keyquorum/keyquorum/internal/identity"
 )
 
 // Formats of log entries and snapshots. docs/FORMATS.md says what each one adds.
@@ -27,6 +28,29 @@ func (h *head) setFormat(format int) {
 	if format > Format {
 		h.format = format
 	}
+}
+
+// extended is an operation of format 1 to which format 2 has added fields or values.
+type extended interface{ needsFormat2() bool }
+
+func (op Issue) needsFormat2() bool       { return op.Label != nil }
+func (op Found) needsFormat2() bool       { return op.Settings.needsFormat2() }
+func (op PutAPIToken) needsFormat2() bool { return op.Token.needsFormat2() }
+
+func (op UpdateSettings) needsFormat2() bool {
+	return op.MaxSession != nil || op.SessionsPerUser != nil || op.AdoptUntil != nil
+}
+
+func (s Settings) needsFormat2() bool {
+	return s.MaxSession != 0 || s.SessionsPerUser != 0 || !s.AdoptUntil.IsZero()
+}
+
+func (t APIToken) needsFormat2() bool {
+	return t.Limits.MaxSession != 0 || slices.Contains(t.Roles, string(identity.Refresher))
+}
+
+func (h *header) needsFormat2() bool {
+	return h.detailCount != 0 || h.settings.needsFormat2() || slices.ContainsFunc(h.apiTokens, APIToken.needsFormat2)
 }
 
 // formatSetter is an operation that sets the cluster's format.

@@ -24,22 +24,25 @@ type Issue struct {
 	Candidate *Candidate
 	// TokenID is the token's jti, for the audit record.
 	TokenID string
+	// Label replaces the session's label, unless it is nil. It needs format 2.
+	Label *string
 }
 
 func (op Issue) check() *Refusal {
+	if r := checkLabel(op.Label); r != nil {
+		return r
+	}
 	return cmp.Or(checkUserName(op.User), checkSession(op.Session), op.Candidate.check("candidate"), checkText("tokenId", op.TokenID, false))
 }
 
 func (op *Issue) fields(c *codec) {
 	c.text(1, "user", &op.User)
-	ttl := roundUp(op.TTL)
-	if c.duration(2, "ttl_ms", &ttl); c.reading {
-		op.TTL = ttl
-	}
+	c.roundedDuration(2, "ttl_ms", &op.TTL)
 	optional(c, 3, "candidate", &op.Candidate)
 	c.text(4, "token_id", &op.TokenID)
 	c.text(5, "session", &op.Session)
 	nonzero(c, 6, "renews", &op.Renews)
+	optionalField(c, 7, "label", &op.Label, (*codec).text)
 }
 
 // apply records the token's expiry before the token is signed. A key that is due is rotated first: otherwise its rotation would end
@@ -51,37 +54,70 @@ func (op Issue) apply(d *draft, r *Result) *Refusal {
 	}
 	old, known := d.session(op.User, op.Session)
 	ended := known && old.named() && !old.live(d.now) // and only waits for its removal
-	if !op.Renews.IsZero() && (!known || !d.renewable(old, op.Renews)) {
-		return &Refusal{Code: CodeSessionEnded, Field: "renewsKeyId", Message: "the session has ended: the user has to log in again"}
+	if refusal := op.checkSession(d, old); refusal != nil {
+		return refusal
 	}
 	var s Session
 	switch {
 	case known && !ended && !old.rotates(d.now):
 		s = *old
 	case op.Candidate == nil:
-		return &Refusal{Code: CodeNeedCandidate, Message: "the session needs a new key"}
+		return needCandidate()
 	case known && !ended:
 		s = d.rotated(old, *op.Candidate, audit.Expiry)
 	default:
 		if ended {
-			d.end(old, audit.Expiry)
+			d.displace(old, audit.Expiry)
 			old = nil
 		}
-		s = d.begin(op.User, op.Session, *op.Candidate, r)
+		d.makeRoom(op.User, r)
+		s = d.firstKey(SessionName{op.User, op.Session}, *op.Candidate)
 	}
-	exp := (d.now + ttl.Milliseconds() + 999) / 1000 // rounded up
+	d.issue(old, &s, d.expiry(ttl), op.TokenID, r)
+	if op.Label != nil {
+		d.setLabel(s.name, *op.Label)
+	}
+	return nil
+}
+
+// checkSession gets nil if there is no session. It refuses one that can refresh: a stolen access token could be renewed
+// without detection.
+func (op Issue) checkSession(d *draft, s *Session) *Refusal {
+	if !op.Renews.IsZero() && (s == nil || !d.renewable(s, op.Renews)) {
+		r := logInAgain("the session has ended")
+		r.Field = "renewsKeyId"
+		return r
+	}
+	if s == nil {
+		return nil
+	}
+	if t := refreshable(d.details, s.name); t != nil && !t.over(d.now) {
+		return &Refusal{Code: CodeRefreshOnly, Field: "session", Message: "gets new tokens only for its refresh token: " +
+			"refresh it, revoke it first, or name another session"}
+	}
+	return nil
+}
+
+func needCandidate() *Refusal {
+	return &Refusal{Code: CodeNeedCandidate, Message: "the session needs a new key"}
+}
+
+// expiry returns when a token expires that is issued now, rounded up to seconds since the Unix epoch.
+func (d *draft) expiry(ttl time.Duration) int64 { return (d.now + ttl.Milliseconds() + 999) / 1000 }
+
+// issue records a token on the active key of s, which takes the place of old.
+func (d *draft) issue(old, s *Session, exp int64, tokenID string, r *Result) {
 	s.Active.record(exp)
 	s.Renewed = d.now
 	s.LastExpiry = max(s.LastExpiry, exp*1000)
-	d.put(old, &s)
+	d.put(old, s)
 	r.Key, r.Issuer = s.Active, d.settings.Issuer
 	r.IssuedAt, r.ExpiresAt = time.Unix(d.now/1000, 0), time.Unix(exp, 0)
 	if d.settings.AuditIssued {
-		d.audit(audit.Record{
-			Kind: audit.TokenIssued, Subject: op.User, Session: op.Session, KeyID: s.Active.ID.String(), TokenID: op.TokenID, Expires: exp,
-		})
+		record := about(s, &s.Active, "")
+		record.Kind, record.TokenID, record.Expires = audit.TokenIssued, tokenID, exp
+		d.audit(record)
 	}
-	return nil
 }
 
 // renewable reports whether a token of the key can be valid. A key that is due in strict mode has ended, even if it is still there.
@@ -90,14 +126,43 @@ func (d *draft) renewable(s *Session, id KeyID) bool {
 	return k.live(d.now) && !(d.settings.Mode == Strict && k == &s.Active && s.rotates(d.now))
 }
 
-// begin makes a session with a new key. If the user has too many sessions, the one that was not renewed for longest ends.
-func (d *draft) begin(user, id string, c Candidate, r *Result) Session {
-	if all := d.sessionsOf(user); len(all) >= MaxSessions {
-		d.end(slices.MinFunc(all, func(a, b *Session) int { return cmp.Compare(a.Renewed, b.Renewed) }), audit.TooMany)
+// makeRoom ends sessions until the user can have another one: first those that are past their limit, then those that
+// were not renewed for longest.
+func (d *draft) makeRoom(user string, r *Result) {
+	all := d.sessionsOf(user)
+	if len(all) < d.settings.SessionLimit() {
+		return
+	}
+	renewed := make([]int64, len(all))
+	for i, s := range all {
+		if t := refreshable(d.details, s.name); t == nil || !t.over(d.now) {
+			renewed[i] = s.Renewed
+		}
+	}
+	for range len(all) - d.settings.SessionLimit() + 1 {
+		oldest := slices.Index(renewed, slices.Min(renewed))
+		renewed[oldest] = never
+		d.displace(all[oldest], audit.TooMany)
 		r.Ended++
 	}
-	s := Session{name: nameOf(user, id), Active: d.newKey(c), Started: d.now}
-	d.audit(audit.Record{Kind: audit.KeyMade, Subject: user, Session: id, KeyID: s.Active.ID.String()})
+}
+
+// displace ends a session whose place is needed.
+func (d *draft) displace(s *Session, why audit.Reason) {
+	switch t := refreshable(d.details, s.name); {
+	case t == nil:
+		d.end(s, why)
+	case t.over(d.now):
+		d.revokeFor(s, t.limitReason())
+	default:
+		d.revokeFor(s, why)
+	}
+}
+
+// firstKey returns a session that begins now, with a new key.
+func (d *draft) firstKey(name SessionName, c Candidate) Session {
+	s := Session{name: nameOf(name.User, name.Session), Active: d.newKey(c), Started: d.now}
+	d.audit(audit.Record{Kind: audit.KeyMade, Subject: name.User, Session: name.Session, KeyID: s.Active.ID.String()})
 	return s
 }
 

@@ -116,8 +116,7 @@ func (op Rewrap) apply(d *draft, r *Result) *Refusal {
 		if !ok || SealedBy(item.Sealed) != d.PrimaryMasterKey() {
 			continue
 		}
-		if next, ok := s.rewrapped(item); ok {
-			d.put(s, next)
+		if d.rewrap(s, item) {
 			d.audit(audit.Record{Kind: audit.KeyRewrapped, Subject: item.User, Session: item.Session, KeyID: item.Key.String()})
 			r.Rewrapped++
 		}
@@ -125,7 +124,22 @@ func (op Rewrap) apply(d *draft, r *Result) *Refusal {
 	return nil
 }
 
-// RewrapItem is a key with its new encrypted bytes.
+// rewrap reports whether it has changed a key or the secret of s.
+func (d *draft) rewrap(s *Session, item *RewrapItem) bool {
+	if next, ok := s.rewrapped(item); ok {
+		d.put(s, next)
+		return true
+	}
+	t := refreshable(d.details, s.name)
+	if t == nil || t.Secret != item.Key || SealedBy(t.Sealed) == SealedBy(item.Sealed) {
+		return false
+	}
+	t.Sealed = item.Sealed
+	d.putDetail(t)
+	return true
+}
+
+// RewrapItem is a key or a secret with its new encrypted bytes.
 type RewrapItem struct {
 	User, Session string
 	Key           KeyID
@@ -274,22 +288,22 @@ func (v *View) ToRewrap(after *Session, limit int) (keys []RewrapItem, last *Ses
 	if after != nil {
 		from = after.name
 	}
-	for s := range v.sessions.From(from) {
-		if s.name == from {
-			continue
-		}
-		if limit == 0 {
-			return keys, last
-		}
-		limit--
+	for _, s := range v.directory().after(from, limit) {
 		last = s
-		for _, k := range []*Key{&s.Active, s.Old} {
-			if k != nil && SealedBy(k.Sealed) != v.PrimaryMasterKey() {
+		all := s.signingKeys()
+		if t := refreshable(&v.details, s.name); t != nil {
+			all = append(all, &Key{ID: t.Secret, Sealed: t.Sealed})
+		}
+		for _, k := range all {
+			if SealedBy(k.Sealed) != v.PrimaryMasterKey() {
 				keys = append(keys, RewrapItem{User: s.User(), Session: s.ID(), Key: k.ID, Sealed: k.Sealed})
 			}
 		}
 	}
-	return keys, nil
+	if last == nil || len(v.directory().after(last.name, 1)) == 0 {
+		return keys, nil
+	}
+	return keys, last
 }
 
 // usedMasterKey returns the index of a former or retired master key; -1 if it is none.

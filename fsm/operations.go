@@ -11,7 +11,7 @@ import (
 // for it, and its traits. An operation without a row cannot be encoded.
 var operations = []operation{
 	row[Found](2, 1, isAudited|founds),
-	row[Issue](3, 1, isAudited|needsTime|bringsKeys),
+	row[Issue](3, 1, isAudited|needsTime|bringsKeys|issues),
 	row[Rotate](4, 1, isAudited|needsTime|bringsKeys),
 	row[Revoke](5, 1, isAudited|binds),
 	row[RevokeEverybody](6, 1, isAudited|binds),
@@ -25,6 +25,11 @@ var operations = []operation{
 	row[EndAhead](14, 1, isAudited),
 	row[Upgrade](15, 1, isAudited),
 	row[FoundInFormat](16, 1, isAudited|founds),
+	row[Login](17, 2, isAudited|needsTime|bringsKeys|issues|mayBind),
+	row[Refresh](18, 2, isAudited|needsTime|bringsKeys|issues|mayBind),
+	row[RevokeOthers](19, 2, isAudited|binds),
+	row[SetClaims](20, 2, isAudited|binds),
+	row[EndOverdue](21, 2, isAudited|needsTime),
 	row[UseMasterKey](30, 1, isAudited),
 	row[Rewrap](31, 1, isAudited),
 	row[RetireMasterKey](32, 1, isAudited),
@@ -46,6 +51,10 @@ const (
 	bringsKeys
 	// founds: it is accepted only before the cluster is founded. All others are accepted only afterwards.
 	founds
+	// issues: it issues a token, so it is refused while the log's time is being set back.
+	issues
+	// mayBind: its result says whether the caller waits as for binds.
+	mayBind
 )
 
 // operation is a row of operations.
@@ -84,7 +93,12 @@ func Audited(op Op) bool { return hasTrait(op, isAudited) }
 func Binds(op Op) bool { return hasTrait(op, binds) }
 
 // RequiredFormat returns the format that a cluster must have before op is proposed.
-func RequiredFormat(op Op) int { return max(Format, rowOf(op).format) }
+func RequiredFormat(op Op) int {
+	if op, ok := op.(extended); ok && op.needsFormat2() {
+		return 2
+	}
+	return max(Format, rowOf(op).format)
+}
 
 // keyBringer is an operation that can carry new keys.
 type keyBringer interface {
@@ -92,8 +106,10 @@ type keyBringer interface {
 	candidates() []*Candidate
 }
 
-func (op Issue) candidates() []*Candidate  { return []*Candidate{op.Candidate} }
-func (op Rotate) candidates() []*Candidate { return []*Candidate{&op.Candidate} }
+func (op Issue) candidates() []*Candidate   { return []*Candidate{op.Candidate} }
+func (op Refresh) candidates() []*Candidate { return []*Candidate{op.Candidate} }
+func (op Login) candidates() []*Candidate   { return []*Candidate{&op.Candidate, &op.Secret} }
+func (op Rotate) candidates() []*Candidate  { return []*Candidate{&op.Candidate} }
 
 func (op Expire) candidates() (all []*Candidate) {
 	for i := range op.Items {

@@ -16,6 +16,8 @@ const (
 	// recoveryGap is added to the revision and the position. It exceeds whatever the old cluster did after the backup,
 	// so a lost key is never mistaken for one that a node has yet to learn of.
 	recoveryGap = 1 << 40
+	// lostOffers exceeds the number of refresh tokens that a session can have got after the backup.
+	lostOffers = 1 << 32
 	// recoveryFormat is the first format that has predecessors.
 	recoveryFormat = 2
 )
@@ -47,7 +49,7 @@ type Successor struct {
 	Records []audit.Entry
 }
 
-// Recover returns the successor of the cluster that had the state old. The two states share the sessions' memory.
+// Recover returns the successor of the cluster that had the state old. The two states share the keys' memory.
 func Recover(old *View, r Recovery) (*Successor, error) {
 	r.Founder.Format = max(old.Format(), recoveryFormat)
 	if err := r.check(old); err != nil {
@@ -70,6 +72,8 @@ func Recover(old *View, r Recovery) (*Successor, error) {
 	d.keepAPITokens(r.KeepAPITokens)
 	d.audit(audit.Record{Kind: audit.ClusterRecovered, Subject: r.ClusterID, Changes: r.changes(old)})
 	d.replaceMembers(r.Founder)
+	d.closeAdoption()
+	d.acceptLostOffers(old)
 	if err := d.head.check(); err != nil {
 		return nil, err
 	}
@@ -110,6 +114,17 @@ func (r *Recovery) changes(old *View) []audit.Change {
 		{Name: "acceptLossAfter", To: lossAfter},
 		{Name: "keepApiTokens", To: strings.Join(r.KeepAPITokens, ",")},
 	}), settingsChanges(nil, &old.settings)...)
+}
+
+// acceptLostOffers keeps refresh tokens from after the backup from looking like reuse.
+func (d *draft) acceptLostOffers(old *View) {
+	for p := range old.details.All() {
+		if t := p.unpack(); t.refreshes() {
+			t.LastOffer += lostOffers
+			t.Received, t.Offered = false, d.now
+			d.putDetail(t)
+		}
+	}
 }
 
 // keepAPITokens revokes all other API tokens. Like any revoked token, they remain known as the creators of others.

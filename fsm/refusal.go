@@ -10,7 +10,7 @@ const (
 	CodeInvalid Code = iota + 1
 	// CodeUnknownSession means that there is no such session.
 	CodeUnknownSession
-	// CodeSessionEnded means that the session no longer has the key to renew.
+	// CodeSessionEnded means that a renewal, a refresh or an adoption is not possible: the user has to log in.
 	CodeSessionEnded
 	// CodeNeedCandidate means that an Issue needs a candidate. Propose it again with one.
 	CodeNeedCandidate
@@ -48,6 +48,14 @@ const (
 	CodeMasterKeyLacking
 	// CodeFormat means that a member may not read the cluster's format, or the one to upgrade to.
 	CodeFormat
+	// CodeRefreshOnly means that an Issue names a session that can refresh.
+	CodeRefreshOnly
+	// CodeSessionBegun means that a SetClaims can have missed a session. Propose one that is made from a newer View.
+	CodeSessionBegun
+	// CodeAdoption means that adoption was never opened, or cannot open again.
+	CodeAdoption
+	// CodeCallerLimit means that the limits of the caller's API token do not allow the command.
+	CodeCallerLimit
 )
 
 // Refusal is the result of a command that the state has refused. The command changed nothing, on any node.

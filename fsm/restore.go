@@ -80,6 +80,12 @@ func readSnapshot(from io.Reader) (*View, error) {
 	if err := v.readSessions(r, h.sessionCount); err != nil {
 		return nil, err
 	}
+	if err := v.readDetails(r, h.detailCount); err != nil {
+		return nil, err
+	}
+	if err := v.readMarks(r, h.markCount); err != nil {
+		return nil, err
+	}
 	if err := r.finish(); err != nil {
 		return nil, err
 	}
@@ -97,6 +103,9 @@ func (h *head) check() error {
 	found := Found{ClusterID: h.clusterID, Settings: h.settings, KeyringCheck: h.keyringCheck}
 	if r := found.check(); r != nil {
 		return r
+	}
+	if h.adoptionClosed && h.settings.AdoptUntil.IsZero() {
+		return errors.New("adoption is closed, but was never opened")
 	}
 	for i, id := range h.predecessors {
 		if checkText("id", id, true) != nil || id == h.clusterID {
@@ -207,5 +216,82 @@ func (v *View) checkKey(k *Key, s *Session) error {
 	case k.Latest > s.LastExpiry/1000:
 		return errors.New("a key has tokens that expire after the session's last one")
 	}
+	return nil
+}
+
+func (v *View) readDetails(r *recordReader, count uint64) error {
+	d := edit(v, false)
+	last := ""
+	for i := range count {
+		t := new(detail)
+		err := cmp.Or(r.message(t), v.checkDetail(t))
+		if err == nil && t.name <= last {
+			err = errors.New("out of order")
+		}
+		if err != nil {
+			return fmt.Errorf("detail %d: %w", i+1, err)
+		}
+		last = t.name
+		d.putDetail(t)
+	}
+	*v = *d.finish()
+	return nil
+}
+
+// checkDetail returns an error if no log leads to this detail.
+func (v *View) checkDetail(t *detail) error {
+	name := splitName(t.name)
+	if r := cmp.Or(checkUserName(name.User), checkSession(name.Session), checkLabel(&t.label)); r != nil {
+		return r
+	}
+	s, keyed := v.sessions.Get(t.name)
+	switch {
+	case !t.refreshes():
+		if !keyed || t.label == "" || t.pack() != (&detail{name: t.name, label: t.label}).pack() {
+			return errors.New("it has no secret, and is not just the label of a session")
+		}
+		return nil
+	case name.Session == "":
+		return errors.New("an unnamed session has a secret")
+	case keyed && (s.Started != t.Started || s.Renewed != t.Renewed || s.LastExpiry > t.Until()*1000):
+		return errors.New("its times do not fit those of its session")
+	}
+	return v.checkRefreshState(&t.RefreshState)
+}
+
+func (v *View) checkRefreshState(s *RefreshState) error {
+	if r := cmp.Or(
+		checkClaims(s.Claims), checkDuration("ttl", s.TTL, MaxLifetime),
+		checkOptionalDuration("idle", s.Idle, MaxSessionLifetime),
+	); r != nil {
+		return r
+	}
+	switch {
+	case s.Current >= s.FirstOffer || s.FirstOffer > s.LastOffer:
+		return errors.New("its offers do not follow its current number")
+	case s.Started > s.Renewed || s.over(s.Started):
+		return errors.New("it was renewed, or ends, before its start")
+	}
+	return v.checkKey(&Key{ID: s.LastingID(), Sealed: s.Sealed}, &Session{})
+}
+
+func (v *View) readMarks(r *recordReader, count uint64) error {
+	if count > 0 && !v.Adopting() {
+		return errors.New("it has marked users, but adoption is not open")
+	}
+	d := edit(v, false)
+	last := ""
+	for i := range count {
+		var m markRecord
+		if err := r.message(&m); err != nil {
+			return fmt.Errorf("mark %d: %w", i+1, err)
+		}
+		if checkUserName(m.user) != nil || m.user <= last {
+			return fmt.Errorf("mark %d names no user, or is out of order", i+1)
+		}
+		last = m.user
+		d.mark(m.user)
+	}
+	*v = *d.finish()
 	return nil
 }

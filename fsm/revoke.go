@@ -8,7 +8,7 @@ import (
 )
 
 // Revoke ends sessions of a user: the one with the id Session, the unnamed one if Unnamed or Key is set, or all. If Key is set, the
-// session only ends if it has this key. It is no error if there is nothing to end.
+// session only ends if it has this key or secret. It is no error if there is nothing to end.
 type Revoke struct {
 	User, Session string
 	Key           KeyID
@@ -31,21 +31,62 @@ func (op Revoke) apply(d *draft, r *Result) *Refusal {
 	var ended []*Session
 	if op.All() {
 		ended = d.sessionsOf(op.User)
-	} else if s, ok := d.session(op.User, op.Session); ok && (op.Key.IsZero() || s.Key(op.Key) != nil) {
+	} else if s, ok := d.session(op.User, op.Session); ok && (op.Key.IsZero() || d.holds(s, op.Key)) {
 		ended = []*Session{s}
 	}
 	if op.Unnamed && len(ended) == 1 {
 		op.Key = ended[0].Active.ID // so that its record is not one of all sessions
 	}
-	keys := 0
+	var keys uint64
 	for _, s := range ended {
-		keys += s.keys()
-		d.drop(s)
 		d.revoked(s)
+		keys += d.drop(s)
 	}
+	d.mark(op.User)
 	r.Ended = len(ended)
-	d.audit(audit.Record{Kind: audit.Revoked, Subject: op.User, Session: op.Session, KeyID: op.Key.String(), Keys: uint64(keys)})
+	d.audit(audit.Record{Kind: audit.Revoked, Subject: op.User, Session: op.Session, KeyID: op.Key.String(), Keys: keys})
 	return nil
+}
+
+// holds reports whether the id is that of a key of the session, or of its secret.
+func (d *draft) holds(s *Session, id KeyID) bool {
+	t := refreshable(d.details, s.name)
+	return s.Key(id) != nil || t != nil && t.Secret == id
+}
+
+// RevokeOthers ends all sessions of a user except Keep, which need not exist. An empty Keep is the unnamed session.
+type RevokeOthers struct{ User, Keep string }
+
+func (op RevokeOthers) check() *Refusal {
+	if r := checkSession(op.Keep); r != nil {
+		r.Field = "keepSession"
+		return r
+	}
+	return checkUserName(op.User)
+}
+
+func (op *RevokeOthers) fields(c *codec) {
+	c.text(1, "user", &op.User)
+	c.text(2, "keep", &op.Keep)
+}
+
+func (op RevokeOthers) apply(d *draft, r *Result) *Refusal {
+	for _, s := range d.sessionsOf(op.User) {
+		if s.ID() != op.Keep {
+			d.revokeOne(s)
+			r.Ended++
+		}
+	}
+	d.mark(op.User)
+	return nil
+}
+
+// revokeOne revokes a session, with an audit record of its own.
+func (d *draft) revokeOne(s *Session) {
+	d.revoked(s)
+	record := about(s, &s.Active, "")
+	record.Kind, record.Keys = audit.Revoked, d.drop(s)
+	d.audit(record)
 }
 
 // RevokeEverybody ends all sessions of all users. It takes no longer with many users, as it puts empty trees in place of the
@@ -57,11 +98,13 @@ func (RevokeEverybody) check() *Refusal { return nil }
 func (*RevokeEverybody) fields(*codec) {}
 
 func (RevokeEverybody) apply(d *draft, r *Result) *Refusal {
-	r.Ended = d.sessions.Len()
+	r.Ended = d.sessions.Len() + d.dormant
 	d.audit(audit.Record{Kind: audit.EverybodyRevoked, Keys: uint64(d.keys)})
 	d.revision++
 	d.endAll()
 	d.keys, d.sealed, d.sum.total = 0, tally{}, 0
 	d.sessions, d.due = cowtree.New(byName).Edit(), cowtree.New(byTime).Edit()
+	d.details, d.limits, d.dormant = cowtree.New(byPackedName).Edit(), cowtree.New(byTime).Edit(), 0
+	d.closeAdoption()
 	return nil
 }

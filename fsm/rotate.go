@@ -28,6 +28,9 @@ func (op Rotate) apply(d *draft, r *Result) *Refusal {
 	if !ok {
 		return &Refusal{Code: CodeUnknownSession, Message: "the user has no such session"}
 	}
+	if s.Dormant() {
+		return &Refusal{Code: CodeUnknownSession, Message: "the session is dormant: its next refresh brings a new key"}
+	}
 	if d.settings.Mode == Overlap && s.Active.live(d.now) && s.Old.live(d.now) {
 		return &Refusal{
 			Code:    CodeTooManyKeys,

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"iter"
 	"math"
 	"strings"
 	"time"
@@ -13,7 +12,7 @@ type Session struct {
 	// name is the user, and for a named session also a NUL and the session's id. This takes less memory than two strings, and
 	// orders sessions by user and then by id, as no name has control characters.
 	name string
-	// Active signs new tokens.
+	// Active signs new tokens. It is zero in a dormant session, as is LastExpiry.
 	Active Key
 	// Old is the key before Active, as long as it has live tokens; nil if there is none.
 	Old *Key
@@ -42,6 +41,11 @@ func nameOf(user, session string) string {
 	return user + "\x00" + session
 }
 
+func splitName(name string) SessionName {
+	user, id, _ := strings.Cut(name, "\x00")
+	return SessionName{user, id}
+}
+
 // User returns the user's name.
 func (s *Session) User() string {
 	user, _, _ := strings.Cut(s.name, "\x00")
@@ -54,16 +58,15 @@ func (s *Session) ID() string {
 	return id
 }
 
-func (s *Session) isOf(user string) bool {
-	rest, ok := strings.CutPrefix(s.name, user)
-	return ok && (rest == "" || rest[0] == 0)
-}
+// Dormant reports whether the session has no signing key until its next refresh.
+func (s *Session) Dormant() bool { return s.Active.ID.IsZero() }
 
 func (s *Session) named() bool { return strings.IndexByte(s.name, 0) >= 0 }
 
 // Key returns the session's active or old key if it has the id, and nil otherwise.
 func (s *Session) Key(id KeyID) *Key {
 	switch {
+	case s.Dormant():
 	case s.Active.ID == id:
 		return &s.Active
 	case s.Old != nil && s.Old.ID == id:
@@ -72,12 +75,17 @@ func (s *Session) Key(id KeyID) *Key {
 	return nil
 }
 
-// keys returns the number of the session's keys.
-func (s *Session) keys() int {
-	if s.Old != nil {
-		return 2
+// keys returns the number of the session's signing keys.
+func (s *Session) keys() int { return len(s.signingKeys()) }
+
+func (s *Session) signingKeys() []*Key {
+	switch {
+	case s.Dormant():
+		return nil
+	case s.Old == nil:
+		return []*Key{&s.Active}
 	}
-	return 1
+	return []*Key{&s.Active, s.Old}
 }
 
 // live reports whether a token of the key can be valid at now, in milliseconds. A key that is nil has none.
@@ -100,16 +108,21 @@ func (k *Key) fields(c *codec) {
 	number(c, 5, "latest", &k.Latest, math.MaxInt64)
 }
 
-func (s *Session) fields(c *codec) {
-	user, id := s.User(), s.ID()
+// sessionName is for fields 1 and 2 of a record in a snapshot.
+func (c *codec) sessionName(name *string) {
+	user, id, _ := strings.Cut(*name, "\x00")
 	c.text(1, "user", &user)
 	c.text(2, "session", &id)
 	if c.reading {
-		s.name = nameOf(user, id)
+		*name = nameOf(user, id)
 		if strings.IndexByte(user, 0) >= 0 {
 			c.fail("user has a control character")
 		}
 	}
+}
+
+func (s *Session) fields(c *codec) {
+	c.sessionName(&s.name)
 	c.message(3, "active", &s.Active)
 	optional(c, 4, "old", &s.Old)
 	number(c, 5, "started_ms", &s.Started, math.MaxInt64)
@@ -121,18 +134,7 @@ func (s *Session) fields(c *codec) {
 const MaxSessions = 1000
 
 // session returns a session to change.
-func (d *draft) session(user, id string) (*Session, bool) { return d.sessions.Get(nameOf(user, id)) }
+func (d *draft) session(user, id string) (*Session, bool) { return d.directory().get(nameOf(user, id)) }
 
 // sessionsOf returns the sessions of a user, ordered by id.
-func (d *draft) sessionsOf(user string) []*Session { return sessionsOf(user, d.sessions.From(user)) }
-
-func sessionsOf(user string, from iter.Seq[*Session]) []*Session {
-	var all []*Session
-	for s := range from {
-		if !s.isOf(user) {
-			break
-		}
-		all = append(all, s)
-	}
-	return all
-}
+func (d *draft) sessionsOf(user string) []*Session { return d.directory().ofUser(user) }

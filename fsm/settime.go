@@ -64,6 +64,7 @@ func (t *APIToken) capCreated(latest time.Time) {
 
 // EndAhead ends sessions that were renewed after the time that a SetTime has set. The last one lets tokens be issued again: the
 // leader proposes it once there are no such sessions, and no node verifies without the SetTime.
+// A session that can refresh only loses its keys, and its times are lowered.
 type EndAhead struct {
 	Sessions []SessionName
 	Last     bool
@@ -96,6 +97,10 @@ func (s *SessionName) fields(c *codec) {
 func (op EndAhead) apply(d *draft, r *Result) *Refusal {
 	for _, name := range op.Sessions {
 		if s, ok := d.session(name.User, name.Session); ok && d.endAfter != 0 && s.Renewed > d.endAfter {
+			if t := refreshable(d.details, s.name); t != nil {
+				d.setBack(s, t)
+				continue
+			}
 			d.end(s, audit.DatedAhead)
 			r.Ended++
 		}
@@ -104,6 +109,18 @@ func (op EndAhead) apply(d *draft, r *Result) *Refusal {
 		d.endAfter = 0
 	}
 	return nil
+}
+
+// setBack dates the last refresh of a session to the time that was set, and also its login if that is later.
+func (d *draft) setBack(s *Session, t *detail) {
+	d.sleep(s, audit.DatedAhead)
+	if t.Started > d.endAfter {
+		t.Expires -= t.Started/1000 - d.endAfter/1000
+		t.Started = d.endAfter
+	}
+	t.Renewed, t.Offered = d.endAfter, min(t.Offered, d.endAfter)
+	d.putDetail(t)
+	d.endAll() // the lasting id stays, but can end sooner than callers were told
 }
 
 // EndAfter returns the time to which a SetTime has set the log's time back, until EndAhead has ended all sessions that were renewed

@@ -62,16 +62,34 @@ type Settings struct {
 	AuditIssued bool
 	// Leases lets callers verify tokens from their own memory.
 	Leases bool
+	// MaxSession limits the lifetime of new sessions that can refresh; zero means DefaultMaxSession. This setting and
+	// the following ones are zero in format 1.
+	MaxSession time.Duration
+	// SessionsPerUser limits the sessions of one user; zero means MaxSessions.
+	SessionsPerUser int
+	// AdoptUntil is the deadline for adopting legacy tokens; zero if adoption was never opened.
+	AdoptUntil time.Time
 }
+
+// DefaultMaxSession is the default of Settings.MaxSession.
+const DefaultMaxSession = 30 * 24 * time.Hour
+
+// SessionLifetime returns MaxSession, or its default.
+func (s Settings) SessionLifetime() time.Duration { return cmp.Or(s.MaxSession, DefaultMaxSession) }
+
+// SessionLimit returns SessionsPerUser, or its default.
+func (s Settings) SessionLimit() int { return cmp.Or(s.SessionsPerUser, MaxSessions) }
 
 func (s *Settings) check() *Refusal {
 	if s.Mode != Overlap && s.Mode != Strict {
 		return invalid("mode", "must be OVERLAP or STRICT")
 	}
-	if s.ForgetAfter != 0 {
-		if r := checkDuration("forgetAfter", s.ForgetAfter, MaxForgetAfter); r != nil {
-			return r
-		}
+	if r := cmp.Or(
+		checkOptionalDuration("forgetAfter", s.ForgetAfter, MaxForgetAfter),
+		checkOptionalDuration("maxSession", s.MaxSession, MaxSessionLifetime),
+		checkSessionLimit(s.SessionLimit()), checkTime("adoptUntil", s.AdoptUntil),
+	); r != nil {
+		return r
 	}
 	if err := identity.CheckName(s.Issuer); err != nil {
 		return invalid("issuer", "%v", err)
@@ -97,6 +115,9 @@ func (s *Settings) fields(c *codec) {
 	c.duration(10, "max_staleness_ms", &s.MaxStaleness)
 	c.bool(30, "audit_issued", &s.AuditIssued)
 	c.bool(31, "leases", &s.Leases)
+	c.duration(32, "max_session_ms", &s.MaxSession)
+	c.count(33, "sessions_per_user", &s.SessionsPerUser)
+	c.time(34, "adopt_until_ms", &s.AdoptUntil)
 }
 
 // UpdateSettings changes the settings that are not nil: all of them, or none.
@@ -111,10 +132,22 @@ type UpdateSettings struct {
 	LeaderRegion *string
 	AuditIssued  *bool
 	Leases       *bool
+	// These need format 2, and cannot be set to zero.
+	MaxSession      *time.Duration
+	SessionsPerUser *int
+	AdoptUntil      *time.Time
 }
 
 // check checks each field by itself. It takes missing fields from valid settings.
 func (op UpdateSettings) check() *Refusal {
+	switch {
+	case op.MaxSession != nil && *op.MaxSession == 0:
+		return checkDuration("maxSession", 0, MaxSessionLifetime)
+	case op.SessionsPerUser != nil && *op.SessionsPerUser == 0:
+		return checkSessionLimit(0)
+	case op.AdoptUntil != nil && op.AdoptUntil.IsZero():
+		return invalid("adoptUntil", "cannot be removed: to end adoption, set it to the present time")
+	}
 	s := DefaultSettings().With(op)
 	if op.MinTTL == nil {
 		s.MinTTL = MinLifetime
@@ -139,11 +172,17 @@ func (op *UpdateSettings) fields(c *codec) {
 	optionalField(c, 9, "leader_region", &op.LeaderRegion, (*codec).text)
 	optionalField(c, 30, "audit_issued", &op.AuditIssued, (*codec).bool)
 	optionalField(c, 31, "leases", &op.Leases, (*codec).bool)
+	optionalField(c, 32, "max_session_ms", &op.MaxSession, (*codec).duration)
+	optionalField(c, 33, "sessions_per_user", &op.SessionsPerUser, (*codec).count)
+	optionalField(c, 34, "adopt_until_ms", &op.AdoptUntil, (*codec).time)
+	if op.AdoptUntil != nil && op.AdoptUntil.IsZero() {
+		c.fail("adopt_until_ms is 0")
+	}
 }
 
 func (op UpdateSettings) apply(d *draft, r *Result) *Refusal {
 	next := d.settings.With(op)
-	if refusal := next.check(); refusal != nil {
+	if refusal := cmp.Or(next.check(), d.checkDeadline(next.AdoptUntil)); refusal != nil {
 		return refusal
 	}
 	if changes := settingsChanges(&d.settings, &next); len(changes) > 0 {
@@ -164,6 +203,8 @@ const (
 	MaxLifetime = 366 * 24 * time.Hour
 	// MaxForgetAfter is the highest Settings.ForgetAfter.
 	MaxForgetAfter = 10 * MaxLifetime
+	// MaxSessionLifetime is the highest Settings.MaxSession.
+	MaxSessionLifetime = 10 * MaxLifetime
 	// MaxWantedVoters is the highest Settings.WantedVoters. More voters make commits slower.
 	MaxWantedVoters = 9
 	// MaxStalenessLimit is the highest Settings.MaxStaleness. A revocation during a partition takes up to 5/4 of it.
@@ -194,6 +235,21 @@ func (s *Settings) checkLifetimes() *Refusal {
 	return checkDuration("defaultTtl", s.DefaultTTL, MaxLifetime)
 }
 
+func checkSessionLimit(n int) *Refusal {
+	if n < 1 || n > MaxSessions {
+		return invalid("sessionsPerUser", "must be from 1 to %d", MaxSessions)
+	}
+	return nil
+}
+
+// checkOptionalDuration also accepts zero.
+func checkOptionalDuration(field string, d, most time.Duration) *Refusal {
+	if d == 0 {
+		return nil
+	}
+	return checkDuration(field, d, most)
+}
+
 // checkDuration checks that d is from 1 s to most, and in whole milliseconds.
 func checkDuration(field string, d, most time.Duration) *Refusal {
 	if d < MinLifetime || d > most {
@@ -217,6 +273,9 @@ func (s Settings) With(op UpdateSettings) Settings {
 	set(&s.LeaderRegion, op.LeaderRegion)
 	set(&s.AuditIssued, op.AuditIssued)
 	set(&s.Leases, op.Leases)
+	set(&s.MaxSession, op.MaxSession)
+	set(&s.SessionsPerUser, op.SessionsPerUser)
+	set(&s.AdoptUntil, op.AdoptUntil)
 	return s
 }
 

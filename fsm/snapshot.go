@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/hashicorp/raft"
 )
 
@@ -59,6 +60,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 
 func (v *View) write(w *recordWriter) error {
 	h := header{head: v.head, memberCount: uint64(len(v.members)), sessionCount: uint64(v.sessions.Len())}
+	h.detailCount, h.markCount = uint64(v.details.Len()), uint64(v.marks.Len())
 	if err := w.message(&h); err != nil {
 		return err
 	}
@@ -74,7 +76,19 @@ func (v *View) write(w *recordWriter) error {
 			return fmt.Errorf("a session of user %q: %w", s.User(), err)
 		}
 	}
-	if sum.total != v.sum {
+	for p := range v.details.All() {
+		sum.total += p.hash()
+		if err := w.message(p.unpack()); err != nil {
+			return err
+		}
+	}
+	for user := range v.marks.All() {
+		sum.total += xxhash.Sum64String(user)
+		if err := w.message(&markRecord{user}); err != nil {
+			return err
+		}
+	}
+	if sum.total != v.sum+v.markSum {
 		return errDamaged
 	}
 	return w.finish()

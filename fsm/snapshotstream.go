@@ -182,6 +182,8 @@ type header struct {
 	head
 	memberCount  uint64
 	sessionCount uint64
+	detailCount  uint64
+	markCount    uint64
 }
 
 // fields ends early before the founding: there is no more than position and time.
@@ -220,5 +222,11 @@ func (h *header) fields(c *codec) {
 	number(c, 60, "end_after_ms", &h.endAfter, maxTime)
 	if c.texts(70, "predecessors", &h.predecessors); len(h.predecessors) > 0 && format < 2 {
 		c.fail("predecessors need format 2")
+	}
+	number(c, 71, "details", &h.detailCount, math.MaxUint64)
+	number(c, 72, "marks", &h.markCount, math.MaxUint64)
+	c.bool(73, "adoption_closed", &h.adoptionClosed)
+	if format < 2 && h.needsFormat2() {
+		c.fail("its settings, API tokens or sessions need format 2")
 	}
 }

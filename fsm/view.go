@@ -14,12 +14,20 @@ import (
 // reference.
 type View struct {
 	head
+	// sessions has those with signing keys.
 	sessions cowtree.Tree[string, *Session]
 	due      cowtree.Tree[event, event]
-	keys     int
+	details  cowtree.Tree[string, packed]
+	// limits orders the sessions that can refresh by their ends. It follows from the details.
+	limits cowtree.Tree[event, event]
+	// marks has the users whose legacy tokens are refused, and markSum is the sum of their hashes.
+	marks   cowtree.Tree[string, string]
+	markSum uint64
+	dormant int
+	keys    int
 	// sealed counts the keys by the master key that encrypts them. It follows from the sessions.
 	sealed tally
-	// sum is the sessionSum of all sessions.
+	// sum is the sessionSum of all sessions and details.
 	sum uint64
 }
 
@@ -46,6 +54,8 @@ type head struct {
 	format int
 	// predecessors are the ids of the clusters that this one was recovered from, oldest first. They need format 2.
 	predecessors []string
+	// adoptionClosed is set once adoption has closed for good.
+	adoptionClosed bool
 }
 
 var byName = &cowtree.Order[string, *Session]{
@@ -54,7 +64,10 @@ var byName = &cowtree.Order[string, *Session]{
 }
 
 func emptyView() *View {
-	return &View{sealed: tally{}, sessions: cowtree.New(byName), due: cowtree.New(byTime)}
+	return &View{
+		sealed: tally{}, sessions: cowtree.New(byName), due: cowtree.New(byTime),
+		details: cowtree.New(byPackedName), limits: cowtree.New(byTime), marks: cowtree.New(byUser),
+	}
 }
 
 // Position returns the Raft index of the last applied entry with commands; 0 if there is none.
@@ -119,11 +132,11 @@ func findMember(members []Member, id string) (int, bool) {
 }
 
 // Session returns a session of a user; an empty id means the unnamed one.
-func (v *View) Session(user, id string) (*Session, bool) { return v.sessions.Get(nameOf(user, id)) }
+func (v *View) Session(user, id string) (*Session, bool) { return v.directory().get(nameOf(user, id)) }
 
 // Key returns a key of a session.
 func (v *View) Key(user, session string, id KeyID) (Key, bool) {
-	if s, ok := v.Session(user, session); ok {
+	if s, ok := v.sessions.Get(nameOf(user, session)); ok {
 		if k := s.Key(id); k != nil {
 			return *k, true
 		}
@@ -132,26 +145,19 @@ func (v *View) Key(user, session string, id KeyID) (Key, bool) {
 }
 
 // Sessions returns all sessions of a user, ordered by id.
-func (v *View) Sessions(user string) []*Session { return sessionsOf(user, v.sessions.From(user)) }
+func (v *View) Sessions(user string) []*Session { return v.directory().ofUser(user) }
 
 // SessionsAfter returns up to limit sessions of all users that come after the given one, ordered by user and then by id, in byte
 // order. An empty user means the beginning.
 func (v *View) SessionsAfter(user, id string, limit int) []*Session {
-	var page []*Session
-	after := nameOf(user, id)
-	for s := range v.sessions.From(after) {
-		if len(page) >= limit {
-			break
-		}
-		if s.name != after {
-			page = append(page, s)
-		}
-	}
-	return page
+	return v.directory().after(nameOf(user, id), limit)
 }
 
 // SessionCount returns the number of sessions of all users.
-func (v *View) SessionCount() int { return v.sessions.Len() }
+func (v *View) SessionCount() int { return v.sessions.Len() + v.dormant }
 
-// KeyCount returns the number of keys of all sessions.
+// DormantCount returns the number of dormant sessions.
+func (v *View) DormantCount() int { return v.dormant }
+
+// KeyCount returns the number of keys of all sessions. A secret counts as a key.
 func (v *View) KeyCount() int { return v.keys }

@@ -28,7 +28,8 @@ const (
 	// ClusterRecovered has the new cluster's id as its subject. Its changes name the old cluster, the head of its
 	// chain, what was kept, and the settings.
 	ClusterRecovered Kind = "CLUSTER_RECOVERED"
-	// KeyMade: a session began, with a first key.
+	// KeyMade: a session began or ceased to be dormant, with a first key. With a reason, the key is the secret of a
+	// session that can refresh, and the expiry is its absolute limit.
 	KeyMade Kind = "KEY_MADE"
 	// KeyRotated has the new active key, the one before it, and the reason.
 	KeyRotated Kind = "KEY_ROTATED"
@@ -39,6 +40,10 @@ const (
 	// Revoked has the session whose end was asked for, by its id or a key, or neither for all sessions of the user, and the number
 	// of keys that ended.
 	Revoked Kind = "REVOKED"
+	// ClaimsChanged has the session, unless none has changed, and the number of keys that ended. It has no claims.
+	ClaimsChanged Kind = "CLAIMS_CHANGED"
+	// AdoptionClosed: no legacy token is adopted any more. It has no subject.
+	AdoptionClosed Kind = "ADOPTION_CLOSED"
 	// EverybodyRevoked has the number of keys that ended: those of all users. It has no subject.
 	EverybodyRevoked Kind = "EVERYBODY_REVOKED"
 	// TokenIssued has the signing key, the token's jti and its expiry.
@@ -66,11 +71,11 @@ const (
 )
 
 var (
-	userKinds    = []Kind{TokenIssued, KeyMade, KeyRotated, KeyDeleted, KeyRewrapped, SessionEnded, Revoked}
+	userKinds    = []Kind{TokenIssued, KeyMade, KeyRotated, KeyDeleted, KeyRewrapped, SessionEnded, Revoked, ClaimsChanged}
 	clusterKinds = []Kind{
 		ClusterRecovered,
 		EverybodyRevoked, ClusterFounded, SettingsChanged, TimeSet, MemberAdded, MemberChanged, MemberRemoved,
-		ClusterUpgraded,
+		ClusterUpgraded, AdoptionClosed,
 		APITokenMade, APITokenRevoked, APITokenForgotten, MasterKeyUsed, MasterKeyRetired,
 	}
 )
@@ -94,6 +99,16 @@ const (
 	TooMany Reason = "TOO_MANY_SESSIONS"
 	// DatedAhead: the session was renewed while clocks were ahead, and the log's time was set back since.
 	DatedAhead Reason = "DATED_AHEAD"
+	// Login and Adoption: a session that can refresh began, by a login or with a legacy token.
+	Login    Reason = "LOGIN"
+	Adoption Reason = "ADOPTION"
+	// Replaced: a login began another session with the same id.
+	Replaced Reason = "REPLACED"
+	// RefreshReused: a spent refresh token was shown.
+	RefreshReused Reason = "REFRESH_REUSED"
+	// Idle and MaxAge: the session had reached its idle limit, or its absolute one.
+	Idle   Reason = "IDLE"
+	MaxAge Reason = "MAX_AGE"
 )
 
 // Record is one change. It holds no key material and no token.

@@ -1,0 +1,110 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/keyquorum/keyquorum/internal/audit"
+)
+
+// MaxSealedClaims is the longest RefreshState.Claims in bytes.
+const MaxSealedClaims = 2200
+
+// SetClaims replaces the claims of sessions that can refresh, and deletes their signing keys. Like Revoke, it needs no
+// time.
+type SetClaims struct {
+	User string
+	// Session restricts the operation to one session; nil for all of the user.
+	Session *string
+	// Seen is the revision of the View that Items are from. If a session that can refresh has begun since, the refusal
+	// has CodeSessionBegun.
+	Seen uint64
+	// Items must include sessions that are past their limit, since the clocks can be ahead.
+	Items []SessionClaims
+	// RevokePlain ends the sessions that cannot refresh.
+	RevokePlain bool
+}
+
+// SessionClaims has the new RefreshState.Claims of a session.
+type SessionClaims struct {
+	Session string
+	Claims  []byte
+}
+
+func (op SetClaims) check() *Refusal {
+	for i, item := range op.Items {
+		if r := cmp.Or(checkSession(item.Session), checkClaims(item.Claims)); r != nil {
+			r.Field = fmt.Sprintf("items[%d].%s", i, r.Field)
+			return r
+		}
+	}
+	if op.Session != nil {
+		return cmp.Or(checkUserName(op.User), checkSession(*op.Session))
+	}
+	return checkUserName(op.User)
+}
+
+func checkClaims(sealed []byte) *Refusal {
+	if len(sealed) > MaxSealedClaims {
+		return invalid("claims", "must not have more than %d sealed bytes", MaxSealedClaims)
+	}
+	return nil
+}
+
+func (op *SetClaims) fields(c *codec) {
+	c.text(1, "user", &op.User)
+	optionalField(c, 2, "session", &op.Session, (*codec).text)
+	number(c, 3, "seen", &op.Seen, math.MaxUint64)
+	repeated(c, 4, "items", &op.Items)
+	c.bool(5, "revoke_plain", &op.RevokePlain)
+}
+
+func (item *SessionClaims) fields(c *codec) {
+	c.text(1, "session", &item.Session)
+	c.bytes(2, "claims", &item.Claims)
+}
+
+func (op SetClaims) apply(d *draft, r *Result) *Refusal {
+	sessions := slices.DeleteFunc(d.sessionsOf(op.User), func(s *Session) bool {
+		return op.Session != nil && s.ID() != *op.Session
+	})
+	details := make([]*detail, len(sessions))
+	for i, s := range sessions {
+		if details[i] = refreshable(d.details, s.name); details[i] != nil && details[i].Secret.Revision > op.Seen {
+			return &Refusal{Code: CodeSessionBegun, Message: "the user has logged in meanwhile: try again"}
+		}
+	}
+	claims := make(map[string][]byte, len(op.Items))
+	for _, item := range op.Items {
+		claims[item.Session] = item.Claims
+	}
+	for i, s := range sessions {
+		switch sealed, named := claims[s.ID()]; {
+		case details[i] == nil:
+			if r.Plain++; op.RevokePlain {
+				d.revokeOne(s)
+				r.Ended++
+			}
+		case named:
+			d.setClaims(s, details[i], sealed)
+			r.Changed++
+		}
+	}
+	if r.Changed == 0 {
+		d.audit(audit.Record{Kind: audit.ClaimsChanged, Subject: op.User})
+	}
+	d.mark(op.User)
+	return nil
+}
+
+func (d *draft) setClaims(s *Session, t *detail, sealed []byte) {
+	d.revoked(s)
+	d.dropKeys(s)
+	t.Claims, t.claimsRevision = sealed, d.revision
+	d.putDetail(t)
+	record := about(s, &s.Active, "")
+	record.Kind, record.Keys = audit.ClaimsChanged, uint64(s.keys())
+	d.audit(record)
+}

@@ -1,0 +1,216 @@
+package fsm
+
+import (
+	"iter"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/keyquorum/keyquorum/fsm/internal/cowtree"
+)
+
+// detail is what only some sessions have: a label, a RefreshState, or both. Details are in a tree of their own, so that
+// other sessions take no memory for them. A dormant session is a detail without a Session.
+type detail struct {
+	name  string // as in Session
+	label string
+	RefreshState
+}
+
+func (t *detail) refreshes() bool { return !t.Secret.IsZero() }
+
+// limit returns the entry in View.limits.
+func (t *detail) limit() event { return event{at: t.Until() * 1000, name: t.name} }
+
+func (t *detail) dormant() *Session {
+	return &Session{name: t.name, Started: t.Started, Renewed: t.Renewed}
+}
+
+func (t *detail) fields(c *codec) {
+	c.sessionName(&t.name)
+	t.fieldsAfterName(c)
+}
+
+func (t *detail) fieldsAfterName(c *codec) {
+	nonzero(c, 3, "secret", &t.Secret)
+	c.bytes(4, "sealed", &t.Sealed)
+	c.bytes(5, "claims", &t.Claims)
+	number(c, 6, "started_ms", &t.Started, maxTime)
+	number(c, 7, "renewed_ms", &t.Renewed, maxTime)
+	number(c, 8, "expires", &t.Expires, maxTime)
+	c.duration(9, "ttl_ms", &t.TTL)
+	c.duration(10, "idle_ms", &t.Idle)
+	number(c, 11, "current", &t.Current, math.MaxUint64)
+	number(c, 12, "first_offer", &t.FirstOffer, math.MaxUint64)
+	number(c, 13, "last_offer", &t.LastOffer, math.MaxUint64)
+	number(c, 14, "offered_ms", &t.Offered, maxTime)
+	c.fixed64(15, "request", &t.request)
+	c.bool(16, "received", &t.Received)
+	c.bool(17, "adopted", &t.Adopted)
+	c.bool(18, "replaced", &t.replaced)
+	number(c, 19, "claims_revision", &t.claimsRevision, math.MaxUint64)
+	c.text(20, "label", &t.label)
+}
+
+// packed is a detail as it is kept in memory, where it takes about half of what the struct would: the name, endOfName,
+// and the encoding of the other fields.
+type packed string
+
+// endOfName is a control character, which no name has.
+const endOfName = "\x01"
+
+var byPackedName = &cowtree.Order[string, packed]{
+	Key:     packed.name,
+	Compare: func(name string, p packed) int { return strings.Compare(name, p.name()) },
+}
+
+func (t *detail) pack() packed {
+	c := codec{b: make([]byte, 0, 192+len(t.Claims))}
+	t.fieldsAfterName(&c)
+	return packed(t.name + endOfName + string(c.b))
+}
+
+func (p packed) name() string {
+	name, _, _ := strings.Cut(string(p), endOfName)
+	return name
+}
+
+func (p packed) hash() uint64 { return xxhash.Sum64String(string(p)) }
+
+// unpack returns a copy that the caller can change. Damaged memory shows in the sum of hashes, not here.
+func (p packed) unpack() *detail {
+	name, rest, _ := strings.Cut(string(p), endOfName)
+	t := &detail{name: name}
+	t.fieldsAfterName(&codec{b: []byte(rest), reading: true})
+	return t
+}
+
+// index is a tree that is ordered by the names of sessions, of a View or of a draft.
+type index[T any] interface {
+	Get(name string) (T, bool)
+	From(name string) iter.Seq[T]
+}
+
+// refreshable returns the detail of a session that can refresh, and nil for any other name.
+func refreshable(details index[packed], name string) *detail {
+	if p, ok := details.Get(name); ok {
+		if t := p.unpack(); t.refreshes() {
+			return t
+		}
+	}
+	return nil
+}
+
+// directory finds sessions, including dormant ones.
+type directory struct {
+	keyed   index[*Session]
+	details index[packed]
+}
+
+func (v *View) directory() directory  { return directory{&v.sessions, &v.details} }
+func (d *draft) directory() directory { return directory{d.sessions, d.details} }
+
+func (in directory) get(name string) (*Session, bool) {
+	if s, ok := in.keyed.Get(name); ok {
+		return s, true
+	}
+	if t := refreshable(in.details, name); t != nil {
+		return t.dormant(), true
+	}
+	return nil, false
+}
+
+// ofUser returns the sessions of a user, ordered by id.
+func (in directory) ofUser(user string) []*Session { return in.list(user, user+endOfName, math.MaxInt) }
+
+// after returns up to limit sessions that follow the name.
+func (in directory) after(name string, limit int) []*Session {
+	return in.list(name+"\x00", "\xff", max(limit, 0)) // UTF-8 has no such byte
+}
+
+// list returns the first sessions whose names are at least from, and below to.
+func (in directory) list(from, to string, limit int) (all []*Session) {
+	for s := range in.keyed.From(from) {
+		if s.name >= to || len(all) == limit {
+			to = min(to, s.name)
+			break
+		}
+		all = append(all, s)
+	}
+	keyed := len(all)
+	for p := range in.details.From(from) {
+		if p.name() >= to || len(all)-keyed == limit {
+			break
+		}
+		if _, ok := in.keyed.Get(p.name()); !ok {
+			all = append(all, p.unpack().dormant())
+		}
+	}
+	if len(all) > keyed {
+		slices.SortFunc(all, func(a, b *Session) int { return strings.Compare(a.name, b.name) })
+	}
+	return all[:min(limit, len(all))]
+}
+
+// Label returns the label of a session; empty if it has none.
+func (v *View) Label(user, id string) string {
+	if p, ok := v.details.Get(nameOf(user, id)); ok {
+		return p.unpack().label
+	}
+	return ""
+}
+
+// putDetail adds a detail, or replaces that of the same session.
+func (d *draft) putDetail(t *detail) {
+	if old, ok := d.details.Get(t.name); ok {
+		d.discount(old)
+	}
+	p := t.pack()
+	t.name = p.name() // the event shares its memory, and keeps no earlier version alive
+	d.details.Put(p)
+	d.sum.total += p.hash()
+	if t.refreshes() {
+		d.limits.Put(t.limit())
+		d.countSecret(t, 1)
+	}
+}
+
+// dropDetail removes the detail of a session, if it has one.
+func (d *draft) dropDetail(name string) {
+	if old, ok := d.details.Get(name); ok {
+		d.details.Delete(name)
+		if d.discount(old).Adopted {
+			d.mark(splitName(name).User)
+		}
+	}
+}
+
+// discount takes a detail out of all that follows from the details.
+func (d *draft) discount(p packed) *detail {
+	d.sum.total -= p.hash()
+	t := p.unpack()
+	if t.refreshes() {
+		d.limits.Delete(t.limit())
+		d.countSecret(t, -1)
+	}
+	return t
+}
+
+func (d *draft) countSecret(t *detail, n int) {
+	d.keys += n
+	d.sealed[SealedBy(t.Sealed)] += n
+	if _, ok := d.sessions.Get(t.name); !ok {
+		d.dormant += n
+	}
+}
+
+// setLabel is for a session that cannot refresh.
+func (d *draft) setLabel(name, label string) {
+	if label == "" {
+		d.dropDetail(name)
+	} else {
+		d.putDetail(&detail{name: name, label: label})
+	}
+}

@@ -1,0 +1,63 @@
+package fsm
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/keyquorum/keyquorum/internal/audit"
+)
+
+// EndOverdue deletes sessions that can refresh if they had reached a limit at Before, and closes adoption if its
+// deadline had passed by then. Limits are enforced at use, so this can wait until the proposer is sure that the clocks
+// are not ahead. It needs a time.
+type EndOverdue struct {
+	Before   time.Time
+	Sessions []SessionName
+}
+
+// Overdue returns the operation for what was overdue at a time, with up to limit sessions; false if there is nothing.
+func (v *View) Overdue(before time.Time, limit int) (EndOverdue, bool) {
+	op := EndOverdue{Before: before}
+	for e := range v.limits.All() {
+		if e.at > before.UnixMilli() || len(op.Sessions) >= limit {
+			break
+		}
+		op.Sessions = append(op.Sessions, splitName(e.name))
+	}
+	return op, len(op.Sessions) > 0 || v.Adopting() && !v.settings.AdoptUntil.After(before)
+}
+
+func (op EndOverdue) check() *Refusal {
+	return cmp.Or(checkTime("before", op.Before), EndAhead{Sessions: op.Sessions}.check())
+}
+
+func (op *EndOverdue) fields(c *codec) {
+	c.time(1, "before_ms", &op.Before)
+	repeated(c, 2, "sessions", &op.Sessions)
+}
+
+func (op EndOverdue) apply(d *draft, r *Result) *Refusal {
+	before := min(op.Before.UnixMilli(), d.now)
+	if d.settings.AdoptUntil.UnixMilli() <= before {
+		d.closeAdoption()
+	}
+	for _, name := range op.Sessions {
+		if t := refreshable(d.details, nameOf(name.User, name.Session)); t != nil && t.over(before) {
+			s, _ := d.session(name.User, name.Session)
+			d.end(s, t.limitReason())
+			r.Ended++
+		}
+	}
+	return nil
+}
+
+// over reports whether the session has reached a limit at now, in milliseconds.
+func (s *RefreshState) over(now int64) bool { return s.Until()*1000 <= now }
+
+// limitReason names the limit that comes first.
+func (s *RefreshState) limitReason() audit.Reason {
+	if s.Until() < s.Expires {
+		return audit.Idle
+	}
+	return audit.MaxAge
+}
