@@ -14,6 +14,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/oldnode"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
@@ -73,13 +74,20 @@ func at[Req, Res any](ctx context.Context, l *Leader, id string, req *Req, carry
 	if !ok {
 		return nil, fmt.Errorf("%w whose address this node knows", fault.ErrNoLeader)
 	}
-	procedure := procedureOf[any(req).(proto.Message).ProtoReflect().Descriptor().FullName()] //nolint:forcetypeassert // as all requests
+	msg := any(req).(proto.Message) //nolint:forcetypeassert // as all requests
+	procedure := procedureOf[msg.ProtoReflect().Descriptor().FullName()]
+	var options []connect.ClientOption
+	if oldnode.NeedsJSON(msg) {
+		options = append(options, connect.WithProtoJSON())
+	}
 	forwarded := connect.NewRequest(req)
 	l.setCaller(ctx, forwarded.Header())
-	res, err := connect.NewClient[Req, Res](l.HTTP, to+procedure).CallUnary(ctx, forwarded)
+	res, err := connect.NewClient[Req, Res](l.HTTP, to+procedure, options...).CallUnary(ctx, forwarded)
 	switch {
 	case err == nil:
 		return res.Msg, nil
+	case oldnode.Refused(msg, err):
+		return nil, fmt.Errorf("%w (the leader has an older version)", fault.ErrFormat)
 	case connect.IsWireError(err): // the leader's own answer, refusals included
 		return nil, err
 	case l.Unsent(err):

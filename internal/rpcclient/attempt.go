@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/oldnode"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -37,17 +38,21 @@ func send[Req, Res any](ctx context.Context, c *Client, op operation, n *node, r
 	if op.safety != repeatable {
 		ctx = context.WithValue(ctx, writeKey{}, true)
 	}
-	res, err := do(n, ctx, req)
+	msg, clients := any(req).(proto.Message), n
+	if oldnode.NeedsJSON(msg) {
+		clients = n.json
+	}
+	res, err := do(clients, ctx, req)
 	if err == nil && op.kind != bulk && isEmpty(any(res).(proto.Message)) { // lists can be empty
 		err = connect.NewError(connect.CodeInternal, errEmpty)
 	}
 	if err == nil {
 		return res, nil
 	}
-	if field := notUTF8(any(req).(proto.Message)); field != "" {
+	if field := notUTF8(msg); field != "" {
 		return nil, invalid(op.name, field, "is not valid UTF-8")
 	}
-	e := explain(op.name, n, err)
+	e := explain(op.name, n, msg, err)
 	if c.token != nil && e.kind == ErrUnauthenticated {
 		if err := c.token.state.Load().err; err != nil {
 			e.Message += "; the API token's file cannot be used now: " + err.Error()

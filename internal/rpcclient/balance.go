@@ -25,7 +25,8 @@ const (
 // minTimeout is the least time that a node has to answer, however fast it usually is. A pause for garbage collection, a slow disk or an
 // election must not cause a wave of retries.
 var minTimeout = [kindCount]time.Duration{
-	quick: 500 * time.Millisecond, bulk: 2 * time.Second, write: 2 * time.Second, probing: probeTimeout,
+	quick: 500 * time.Millisecond, bulk: 2 * time.Second, write: 2 * time.Second, login: 2 * time.Second,
+	probing: probeTimeout,
 }
 
 // balanced selects the best node each time. It asks each node once before it asks any again.
@@ -40,6 +41,8 @@ type balanced struct {
 	// answered means that a node has answered, if only with an error. Then it makes no sense to wait for silent nodes. The answer of a node
 	// that is busy or shuts down does not count.
 	answered bool
+	// doublings counts the attempts of a login that timed out.
+	doublings int
 	// leaderBy is when the call stops waiting for a leader; zero before it waits.
 	leaderBy time.Time
 }
@@ -47,6 +50,9 @@ type balanced struct {
 func (b *balanced) next(ctx context.Context, last *Error) (*node, time.Time) {
 	if last != nil && !b.again(ctx, last) {
 		return nil, time.Time{}
+	}
+	if last != nil && last.timedOut() && b.op.kind == login {
+		b.doublings++
 	}
 	n := b.pick()
 	if n == nil {
@@ -168,5 +174,5 @@ func (b *balanced) limit(n *node) time.Time {
 	if b.op.safety == checked {
 		return half
 	}
-	return earlier(half, now.Add(max(minTimeout[b.op.kind], timeoutFactor*n.usualLatency(b.op.kind, now))))
+	return earlier(half, now.Add(max(minTimeout[b.op.kind]<<b.doublings, timeoutFactor*n.usualLatency(b.op.kind, now))))
 }

@@ -30,6 +30,9 @@ const (
 	// its own.
 	write
 	revocation
+	// login is a write that waits like a revocation if it replaces a session. The client cannot tell that from a node
+	// that hangs, so each attempt that times out doubles the time of the next.
+	login
 	// probing is for the client's own requests for the members.
 	probing
 	// following waits at the node until something has ended.
@@ -40,7 +43,7 @@ const (
 )
 
 // toLeader reports whether the leader has to do it.
-func (k kind) toLeader() bool { return k == write || k == revocation || k == founding }
+func (k kind) toLeader() bool { return k == write || k == login || k == revocation || k == founding }
 
 // operation describes a method of the client.
 type operation struct {
@@ -100,7 +103,7 @@ func call[Req, Res any](ctx context.Context, c *Client, op operation, req *Req, 
 func (c *Client) deadline(ctx context.Context, op operation) time.Time {
 	deadline, isSet := ctx.Deadline()
 	timeout := c.timeout
-	if op.kind == revocation {
+	if op.kind == revocation || op.kind == login {
 		timeout = c.revocationTimeout
 	}
 	if isSet || timeout <= 0 {

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/keyquorum/keyquorum/internal/oldnode"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -129,7 +131,7 @@ func (e *Error) Error() string {
 }
 
 // explain converts an error of a generated client.
-func explain(op string, n *node, err error) *Error {
+func explain(op string, n *node, req proto.Message, err error) *Error {
 	e := &Error{Op: op, Node: n.address, Message: describe(err), kind: ErrInternal, cause: err}
 	if kind, ok := kinds[connect.CodeOf(err)]; ok {
 		e.kind = kind
@@ -138,6 +140,12 @@ func explain(op string, n *node, err error) *Error {
 		e.RequestID = wire.Meta().Get(requestIDHeader)
 		for _, d := range wire.Details() {
 			e.addDetail(d)
+		}
+	}
+	if e.RequestID != "" && oldnode.Refused(req, err) {
+		e.Message = `this node is too old for this feature: update all nodes, then run "keyquorum upgrade"`
+		if e.kind == ErrInvalidArgument {
+			e.kind = ErrFailedPrecondition
 		}
 	}
 	return e

@@ -46,8 +46,9 @@ type lane struct {
 // newLanes returns the lane of each kind of call. The limits are within what a node allows one caller by default.
 // Lease renewals and probes use no lane, so they never wait.
 func newLanes() [kindCount]*lane {
+	writes := &lane{most: maxWrites}
 	return [kindCount]*lane{
-		quick: {most: 512}, write: {most: maxWrites}, bulk: {most: 256},
+		quick: {most: 512}, write: writes, login: writes, bulk: {most: 256},
 		revocation: {most: 352, patient: true}, founding: {most: minCalls},
 	}
 }

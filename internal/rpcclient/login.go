@@ -3,11 +3,25 @@ package rpcclient
 import (
 	"context"
 	"crypto/rand"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
+
+// maxOfferTime limits a call that can return a refresh token, with all its attempts, whatever its caller allows. A
+// request that takes over 150 s from the device and back can look like reuse, and the application needs most of that.
+const maxOfferTime = 30 * time.Second
+
+// timely is call within maxOfferTime.
+func timely[Req, Res any](
+	ctx context.Context, c *Client, op operation, req *Req, do procedure[Req, Res],
+) (*Res, error) {
+	ctx, cancel := context.WithDeadline(ctx, earlier(c.deadline(ctx, op), time.Now().Add(maxOfferTime)))
+	defer cancel()
+	return call(ctx, c, op, req, do)
+}
 
 // Login begins a session that can refresh. All attempts have one request id, which is random unless req has one.
 func (c *Client) Login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResponse, error) {
@@ -15,12 +29,12 @@ func (c *Client) Login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResp
 		req = proto.CloneOf(req)
 		req.RequestId = rand.Text()
 	}
-	return call(ctx, c, operation{"Login", repeatable, write}, req, (*node).Login)
+	return timely(ctx, c, operation{"Login", repeatable, login}, req, (*node).Login)
 }
 
 // Refresh exchanges a refresh token. It returns ErrConflict if the user has to log in again.
 func (c *Client) Refresh(ctx context.Context, req *v1.RefreshRequest) (*v1.RefreshResponse, error) {
-	return call(ctx, c, operation{"Refresh", repeatable, write}, req, (*node).Refresh)
+	return timely(ctx, c, operation{"Refresh", repeatable, write}, req, (*node).Refresh)
 }
 
 // RevokeOthers ends all sessions of a user but one. It returns when Revoke would.
@@ -35,5 +49,5 @@ func (c *Client) SetClaims(ctx context.Context, req *v1.SetClaimsRequest) (*v1.S
 
 // Adopt begins a session for a verified legacy token. It returns ErrConflict if the user has to log in.
 func (c *Client) Adopt(ctx context.Context, req *v1.AdoptRequest) (*v1.AdoptResponse, error) {
-	return call(ctx, c, operation{"Adopt", repeatable, write}, req, (*node).Adopt)
+	return timely(ctx, c, operation{"Adopt", repeatable, write}, req, (*node).Adopt)
 }

@@ -28,12 +28,15 @@ type node struct {
 	keyquorumv1connect.AuditServiceClient
 	// members is for looking up the members. It accepts short answers only.
 	members keyquorumv1connect.ClusterServiceClient
+	// json has only the clients for requests that oldnode.NeedsJSON selects.
+	json *node
 
 	health
 }
 
 // newNode returns a node. The address must come from config.parse, which checks that credentials can be sent there.
 func (c *Client) newNode(address string) *node {
+	asJSON := append(slices.Clip(c.options), connect.WithProtoJSON())
 	return &node{
 		address:               address,
 		TokenServiceClient:    keyquorumv1connect.NewTokenServiceClient(c.http, address, c.options...),
@@ -51,5 +54,11 @@ func (c *Client) newNode(address string) *node {
 		AuditServiceClient:    keyquorumv1connect.NewAuditServiceClient(c.http, address, c.options...),
 		members: keyquorumv1connect.NewClusterServiceClient(c.http, address,
 			append(slices.Clip(c.options), connect.WithReadMaxBytes(maxMembersBytes))...),
+		json: &node{
+			TokenServiceClient:    keyquorumv1connect.NewTokenServiceClient(c.http, address, asJSON...),
+			ClusterServiceClient:  keyquorumv1connect.NewClusterServiceClient(c.http, address, asJSON...),
+			SettingsServiceClient: keyquorumv1connect.NewSettingsServiceClient(c.http, address, asJSON...),
+			AccessServiceClient:   keyquorumv1connect.NewAccessServiceClient(c.http, address, asJSON...),
+		},
 	}
 }

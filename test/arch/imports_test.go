@@ -36,7 +36,7 @@ var layers = []layer{
 		"internal/rpcclient",
 		[]string{
 			"internal/rpcclient", "rpc/gen", "internal/certs", "internal/dials", "internal/plainfile", "internal/secret",
-			"internal/strictjson",
+			"internal/strictjson", "internal/oldnode",
 		},
 		"it is what the package client stands on, and must not carry the server either",
 	},
@@ -44,6 +44,7 @@ var layers = []layer{
 		"internal/legacy/api", append([]string{"internal/legacy/api", "rpc/gen", "rpc/jsoncodec"}, leaves...),
 		"it only translates messages, so an old route cannot bypass roles, limits or the audit",
 	},
+	{"internal/oldnode", []string{"rpc/gen"}, "both clients and forwarding nodes use it"},
 	{
 		"rpc/gen",
 		[]string{"rpc/gen"},
@@ -57,7 +58,8 @@ var layers = []layer{
 	{
 		"rpc",
 		append([]string{
-			"rpc", "fsm", "internal/duration", "internal/legacy/api", "internal/plainfile", "internal/token",
+			"rpc", "fsm", "internal/duration", "internal/legacy/api", "internal/oldnode", "internal/plainfile",
+			"internal/token",
 		}, leaves...),
 		"the wire surface knows a node by the interfaces that it declares itself",
 	},
@@ -161,7 +163,7 @@ var vendors = []vendor{
 	{"github.com/rogpeppe/go-internal", []string{"test"}, "it runs scripts in tests, and is in no binary"},
 	{
 		"connectrpc.com/connect",
-		[]string{"rpc", "node", "internal/legacy/api", "internal/rpcclient", "cmd", "test"},
+		[]string{"rpc", "node", "internal/legacy/api", "internal/oldnode", "internal/rpcclient", "cmd", "test"},
 		"neither the replicated state nor a leaf knows of the wire",
 	},
 }
