@@ -23,7 +23,7 @@ type apiTokenCommand struct {
 }
 
 type apiTokenCreateCommand struct {
-	Role []string      `required:"" percall:"" oneof:"verifier,issuer,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"What it can do: verifier, issuer, revoker, viewer, operator, auditor."`
+	Role []string      `required:"" percall:"" oneof:"verifier,issuer,refresher,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"What it can do: verifier, issuer, refresher, revoker, viewer, operator, auditor."`
 	TTL  time.Duration `name:"ttl" required:"" percall:"" min:"1s" never:"" placeholder:"90d" help:"How long it is valid, or never if it does not expire."`
 	Name string        `percall:"" placeholder:"NAME" help:"What it is for."`
 
@@ -31,13 +31,17 @@ type apiTokenCreateCommand struct {
 	UserPrefix []string       `percall:"" sep:"none" placeholder:"TEXT" help:"Only for users whose names begin like this. Can be repeated."`
 	Audience   []string       `percall:"" sep:"none" placeholder:"NAME" help:"Only to issue tokens for this audience. Can be repeated."`
 	MaxTTL     *time.Duration `name:"max-ttl" percall:"" min:"1s" placeholder:"15m" help:"The longest lifetime of the tokens that it issues."`
+	MaxSession *time.Duration `percall:"" min:"1s" placeholder:"30d" help:"The longest session with a refresh token that it begins. With --max-ttl and without this, it begins none."`
 
 	cli.Cluster
 }
 
 func (c *apiTokenCreateCommand) Run(ctx context.Context, s *cli.Session) error {
 	if !slices.Contains(c.Role, "issuer") && !slices.Contains(c.Role, "operator") {
-		s.Ignored("without the role issuer", "audience", "max-ttl")
+		s.Ignored("without the role issuer", "max-session")
+		if !slices.Contains(c.Role, "refresher") {
+			s.Ignored("without the role issuer or refresher", "audience", "max-ttl")
+		}
 	}
 	for flag, names := range map[string][]string{"user": c.User, "user-prefix": c.UserPrefix, "audience": c.Audience} {
 		if strings.Contains(strings.Join(names, ""), "*") {
@@ -48,8 +52,11 @@ func (c *apiTokenCreateCommand) Run(ctx context.Context, s *cli.Session) error {
 	if c.TTL != 0 {
 		req.Ttl = durationpb.New(c.TTL)
 	}
-	if len(c.User)+len(c.UserPrefix)+len(c.Audience) > 0 || c.MaxTTL != nil {
-		req.Limits = &v1.APIToken_Limits{Users: c.User, UserPrefixes: c.UserPrefix, Audiences: c.Audience, MaxTtl: wireDuration(c.MaxTTL)}
+	if len(c.User)+len(c.UserPrefix)+len(c.Audience) > 0 || c.MaxTTL != nil || c.MaxSession != nil {
+		req.Limits = &v1.APIToken_Limits{
+			Users: c.User, UserPrefixes: c.UserPrefix, Audiences: c.Audience,
+			MaxTtl: wireDuration(c.MaxTTL), MaxSession: wireDuration(c.MaxSession),
+		}
 	}
 	for _, name := range c.Role {
 		req.Roles = append(req.Roles, v1.APIToken_Role(v1.APIToken_Role_value[strings.ToUpper(name)]))
@@ -95,6 +102,9 @@ func limitsOf(l *v1.APIToken_Limits) string {
 	add("audience", l.GetAudiences()...)
 	if l.GetMaxTtl() != nil {
 		add("max-ttl", typed(l.GetMaxTtl()))
+	}
+	if l.GetMaxSession() != nil {
+		add("max-session", typed(l.GetMaxSession()))
 	}
 	return strings.Join(all, " ")
 }

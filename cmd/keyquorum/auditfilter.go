@@ -64,13 +64,22 @@ func parseAuditTime(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	for _, layout := range []string{time.RFC3339, time.DateOnly} {
-		if at, err := time.Parse(layout, text); err == nil {
-			return at, nil
-		}
+	if at, ok := parseInstant(text); ok {
+		return at, nil
 	}
 	if ago, err := cli.ParseDuration(text); err == nil && ago >= 0 {
 		return now.Add(-ago), nil
 	}
 	return time.Time{}, fmt.Errorf("%q is not a time: write it like 2h (ago), 2026-01-31 or 2026-01-31T09:00:00Z", text)
+}
+
+// parseInstant accepts a date, which begins at 0:00 UTC, or a time with its zone as in RFC 3339.
+func parseInstant(text string) (time.Time, bool) {
+	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", time.DateOnly} {
+		if at, err := time.Parse(layout, text); err == nil {
+			return at, true
+		}
+	}
+	return time.Time{}, false
 }

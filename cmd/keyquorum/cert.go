@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,7 +21,7 @@ type certCommand struct {
 	Name     string        `arg:"" help:"Whose certificate. For a node: the value of serve --name."`
 	CA       string        `name:"ca" required:"" percall:"" placeholder:"DIR" help:"The folder with the CA's key: \"root\" of what setup has made."`
 	Host     []string      `percall:"" placeholder:"HOST" help:"For a node: the host names and addresses at which others reach it."`
-	Role     []string      `percall:"" oneof:"verifier,issuer,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"For a client: verifier, issuer, revoker, viewer, operator, auditor."`
+	Role     []string      `percall:"" oneof:"verifier,issuer,refresher,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"For a client: verifier, issuer, refresher, revoker, viewer, operator, auditor."`
 	Out      string        `percall:"" placeholder:"DIR" help:"The folder to write to. Default: the CA's."`
 	ValidFor time.Duration `percall:"" default:"8760h" help:"How long it is valid; not longer than its CA."`
 
@@ -87,6 +88,9 @@ func (c *certCommand) Run(_ context.Context, s *cli.Session) error {
 		out.Printf("\n%s Whoever has it can act as %s.\n", out.Paint(cli.Bold, "Keep "+answer.Key+" secret."), c.Name)
 		out.Paragraph("Give %s these two files and %s, but never the CA's key. Create a new certificate before this one expires, in another folder: use --out.",
 			c.Name, answer.CA)
+		if slices.Contains(c.Role, string(identity.Refresher)) {
+			out.Paragraph("Nodes that do not know the role refresher refuse the whole certificate: update them first.")
+		}
 	})
 }
 

@@ -133,7 +133,7 @@ func TestBadCertificatesAreUsageErrorsAndNothingIsWritten(t *testing.T) {
 		{[]string{"n\n1", "--ca", dir, "--host", "a:1,", "--valid-for=-1h"}, []string{
 			"NAME: must not contain control characters", `--host: "a:1" is not a DNS name`, `--host: "" is not a DNS name`, "--valid-for: must not be",
 		}},
-		{[]string{"c", "--ca", dir, "--role", "node"}, []string{`--role: "node" is none of verifier, issuer, revoker, viewer, operator, auditor`}},
+		{[]string{"c", "--ca", dir, "--role", "node"}, []string{`--role: "node" is none of verifier, issuer, refresher, revoker, viewer, operator, auditor`}},
 	} {
 		wants(t, sh.must(2, append([]string{"cert"}, c.args...)...).errors, c.told...)
 	}

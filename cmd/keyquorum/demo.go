@@ -30,6 +30,7 @@ import (
 type demoCommand struct {
 	out      *cli.Printer
 	dir      string
+	clock    demoClock
 	keyring  *seal.Keyring
 	nodes    []*demoNode // the last one may have been killed
 	ada, bob *v1.IssueResponse
@@ -52,7 +53,7 @@ func (d *demoCommand) Run(ctx context.Context, s *cli.Session) (err error) {
 	// If the reader closes the pipe, as head does, the demo must still clean up before the process ends.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
-	d.out = s.Out
+	d.out, d.clock.start = s.Out, time.Now()
 	if d.keyring, err = seal.NewKeyring(); err != nil {
 		return err
 	}
@@ -77,6 +78,7 @@ func (d *demoCommand) Run(ctx context.Context, s *cli.Session) (err error) {
 		{"Ada's laptop is stolen: revoke", d.revoke},
 		{"The leader is killed", d.killLeader},
 		{"The killed node comes back", d.comeBack},
+		{"A copied refresh token is found out", d.copyRefreshToken},
 	} {
 		s.Out.Printf("\n%s\n", s.Out.Paint(cli.Bold, fmt.Sprintf("%d. %s", i+1, chapter.title)))
 		if err := chapter.run(ctx); err != nil || s.Out.Err() != nil {
@@ -102,7 +104,10 @@ func (d *demoCommand) launch(name string) (*demoNode, error) {
 			DataDir: filepath.Join(d.dir, name), Listen: "127.0.0.1:0", RaftListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0",
 			Join: seeds, Settings: node.Settings{Name: name},
 		},
-		Node:  node.Config{Version: thisBuild().Version, Keyring: d.keyring, Timing: demoTiming, Logger: slog.New(slog.DiscardHandler)},
+		Node: node.Config{
+			Version: thisBuild().Version, Keyring: d.keyring, Timing: demoTiming, Logger: slog.New(slog.DiscardHandler),
+			Wall: d.clock.wall, Mono: d.clock.mono,
+		},
 		Conns: &n.conns,
 	})
 	if err != nil {

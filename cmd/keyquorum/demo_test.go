@@ -18,14 +18,14 @@ func TestTheDemoPrintsAllItsSteps(t *testing.T) {
 	}
 	for _, evidence := range []string{
 		"Three nodes, one cluster", "log in", "verifies, from its own memory", "rotates her key", "revoke",
-		"The leader is killed", "comes back",
+		"The leader is killed", "comes back", "advances the nodes' clocks", "thief's access token: refused",
 		"refused, SIGNATURE_INVALID", "refused, EXPIRED", "refused, KEY_NOT_FOUND", "works again after",
 	} {
 		if !strings.Contains(out.String(), evidence) {
 			t.Errorf("the output does not have %q", evidence)
 		}
 	}
-	if token := regexp.MustCompile(`eyJ[A-Za-z0-9_-]{20,}`).FindString(out.String()); token != "" {
+	if token := regexp.MustCompile(`(eyJ|kqr_)[A-Za-z0-9_-]{20,}`).FindString(out.String()); token != "" {
 		t.Error("the output has a token")
 	}
 	if strings.Contains(out.String(), "\x1b[") {

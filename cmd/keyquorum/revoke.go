@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/token"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -17,12 +19,24 @@ type revokeCommand struct {
 	Session   []string `percall:"" sep:"none" placeholder:"ID" help:"End only this one. Can be repeated. Default: all of the user's sessions."`
 	Everybody bool     `percall:"" help:"End all sessions of all users, as after a break-in. API tokens stay valid."`
 
+	Except        []string `percall:"" sep:"none" placeholder:"ID" help:"End all of the user's sessions but this one."`
+	ExceptUnnamed bool     `percall:"" help:"End all of the user's sessions but the unnamed one."`
+	Stdin         bool     `percall:"" help:"End the session of the access token or refresh token on stdin."`
+
 	cli.Cluster
 }
 
 // Check is part of cli.Checker.
 func (c *revokeCommand) Check() []string {
-	switch {
+	switch kept := c.kept(); {
+	case c.Stdin && (c.Everybody || c.User != "" || len(c.Session)+len(kept) > 0):
+		return []string{"--stdin: the token names the session: leave out USER, --session, --except and --everybody"}
+	case c.Stdin:
+		return nil
+	case len(refreshTokensIn(c.User)) > 0:
+		return []string{`USER: is a refresh token: to end its session, pipe it to "keyquorum revoke --stdin"`}
+	case len(kept) > 0:
+		return c.checkExcept()
 	case c.Everybody && (c.User != "" || c.Session != nil):
 		return []string{"--everybody: ends the sessions of all users: leave out USER and --session"}
 	case !c.Everybody && c.User == "":
@@ -33,7 +47,33 @@ func (c *revokeCommand) Check() []string {
 	return nil
 }
 
+func (c *revokeCommand) checkExcept() []string {
+	switch {
+	case c.User == "" || c.Everybody || c.Session != nil:
+		return []string{"--except: keeps a session of one user: name USER, and leave out --session and --everybody"}
+	case slices.Contains(c.Except, ""):
+		return []string{"--except: must not be empty: to keep the unnamed session, use --except-unnamed"}
+	case len(c.kept()) > 1:
+		return []string{"--except: keeps only one session: to keep more, name the others with --session"}
+	}
+	return nil
+}
+
+// kept returns the ids of the sessions that must not end.
+func (c *revokeCommand) kept() []string {
+	if c.ExceptUnnamed {
+		return append([]string{""}, c.Except...)
+	}
+	return c.Except
+}
+
 func (c *revokeCommand) Run(ctx context.Context, s *cli.Session) error {
+	if kept := c.kept(); len(kept) > 0 {
+		res, err := c.Client.RevokeOthers(ctx, &v1.RevokeOthersRequest{User: c.User, KeepSession: &kept[0]})
+		return s.Answer(res, err, func(out *cli.Printer) {
+			printEnded(out, cli.Exact(c.User), uint64(res.GetSessions()), res.GetFinality())
+		})
+	}
 	if c.Everybody {
 		res, err := c.Client.RevokeEverybody(ctx)
 		return s.Answer(res, err, func(out *cli.Printer) { printEnded(out, "all users", res.GetSessions(), res.GetFinality()) })
@@ -49,6 +89,16 @@ func (c *revokeCommand) Run(ctx context.Context, s *cli.Session) error {
 
 // revoke sends a request for each session, and returns the sum of the responses.
 func (c *revokeCommand) revoke(ctx context.Context, s *cli.Session) (*v1.RevokeResponse, error) {
+	if c.Stdin {
+		raw, err := readSessionToken(ctx, s, "token", "-")
+		if err != nil {
+			return nil, err
+		}
+		if c.User = token.ClaimedSubject(raw); c.User == "" {
+			return nil, cli.Usagef("--stdin: needs one whole access token or refresh token")
+		}
+		return c.Client.Revoke(ctx, &v1.RevokeRequest{Token: &raw})
+	}
 	if len(c.Session) == 0 {
 		return c.Client.Revoke(ctx, &v1.RevokeRequest{User: c.User})
 	}
@@ -102,16 +152,20 @@ func eachSession(s *cli.Session, sessions []string, do func(session string) erro
 	return last
 }
 
-// printEnded prints how many sessions ended, how many nodes have applied that, and how many cannot verify until they have.
 func printEnded(out *cli.Printer, whose string, sessions uint64, f *v1.Finality) {
-	what, others := "sessions", ""
-	if sessions == 1 {
-		what = "session"
-	}
+	out.Printf("%s: %s ended", whose, sessionCount(sessions))
+	printFinality(out, f)
+}
+
+func sessionCount(n uint64) string { return fmt.Sprint(n, plural(int(n), " session", " sessions")) }
+
+// printFinality ends a line with how many nodes have applied a change, and how many cannot verify until they have.
+func printFinality(out *cli.Printer, f *v1.Finality) {
+	others := ""
 	if f.GetExpiredNodes() > 0 {
 		others = "; the others do not verify until they have it"
 	}
-	out.Printf("%s: %d %s ended; applied by %d of %d nodes in %s%s\n", whose, sessions, what,
+	out.Printf("; applied by %d of %d nodes in %s%s\n",
 		f.GetAppliedNodes(), f.GetAppliedNodes()+f.GetExpiredNodes(), staleness(f.GetTook()), others)
 	if f.GetWaitedFor() != "" {
 		out.Printf("waited for %s\n", f.GetWaitedFor())

@@ -13,13 +13,18 @@ type sessionsCommand struct {
 }
 
 func (c *sessionsCommand) Run(ctx context.Context, s *cli.Session) error {
-	header := []string{"USER", "SESSION", "STARTED", "RENEWED", "EXPIRES"}
+	header := []string{"USER", "SESSION", "STARTED", "RENEWED", "EXPIRES", "REFRESH-BY", "LABEL"}
 	show := func(sessions []*v1.Session, err error) error {
 		return cli.List(s, sessions, err, func(out *cli.Printer) {
 			var rows [][]string
 			for _, one := range sessions {
+				expires := cli.Stamp(one.GetExpiresAt())
+				if one.GetRefreshExpiresAt() != nil && one.GetKeyId() == "" {
+					expires = "dormant"
+				}
 				rows = append(rows, []string{
-					one.GetUser(), one.GetSession(), cli.Stamp(one.GetStartedAt()), cli.Stamp(one.GetRenewedAt()), cli.Stamp(one.GetExpiresAt()),
+					one.GetUser(), one.GetSession(), cli.Stamp(one.GetStartedAt()), cli.Stamp(one.GetRenewedAt()),
+					expires, cli.Stamp(one.GetRefreshExpiresAt()), one.GetLabel(),
 				})
 			}
 			out.Table(header, rows)

@@ -10,8 +10,10 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -74,11 +76,8 @@ func parseSetting(f protoreflect.FieldDescriptor, text string) (protoreflect.Val
 	word, wanted := strings.TrimSpace(text), "text in UTF-8"
 	switch f.Kind() {
 	case protoreflect.MessageKind:
-		if f.Name() == "forget_after" && strings.EqualFold(word, "never") {
-			word = "0s"
-		}
-		d, err := cli.ParseDuration(word)
-		return protoreflect.ValueOfMessage(durationpb.New(d).ProtoReflect()), err
+		m, err := parseTimeSetting(f.Name(), word)
+		return protoreflect.ValueOfMessage(m.ProtoReflect()), err
 	case protoreflect.BoolKind:
 		if on, err := cli.ParseBool(word); err == nil {
 			return protoreflect.ValueOfBool(on), nil
@@ -107,6 +106,26 @@ func parseSetting(f protoreflect.FieldDescriptor, text string) (protoreflect.Val
 	return protoreflect.Value{}, fmt.Errorf("%q is not a value for it: write %s", text, wanted)
 }
 
+// parseTimeSetting returns a duration, or the time of adopt-until.
+func parseTimeSetting(name protoreflect.Name, text string) (proto.Message, error) {
+	if name == "forget_after" && strings.EqualFold(text, "never") {
+		text = "0s"
+	}
+	d, err := cli.ParseDuration(text)
+	if name != "adopt_until" {
+		return durationpb.New(d), err
+	}
+	at, ok := parseInstant(text)
+	switch {
+	case ok:
+		return timestamppb.New(at.Truncate(time.Second)), nil
+	case err == nil && d >= 0:
+		return timestamppb.New(time.Now().Add(d).Truncate(time.Second)), nil
+	}
+	return new(timestamppb.Timestamp),
+		fmt.Errorf("%q is not a time: write it like 30d (from now), 2027-01-31 (0:00 UTC) or 2027-01-31T09:00:00Z", text)
+}
+
 func (a *settingsArgs) warnOfReplaced(s *cli.Session) {
 	for _, name := range a.replaced {
 		s.Warnf("%s: takes one value, but was given several: only the last one counts", name)
@@ -129,7 +148,12 @@ func settingsOf(settings *v1.Settings) (all [][2]string) {
 		text := m.Get(f).String()
 		switch f.Kind() {
 		case protoreflect.MessageKind:
-			text = typed(m.Get(f).Message().Interface().(*durationpb.Duration))
+			switch value := m.Get(f).Message().Interface().(type) {
+			case *durationpb.Duration:
+				text = typed(value)
+			case *timestamppb.Timestamp:
+				text = cli.Stamp(value)
+			}
 		case protoreflect.EnumKind:
 			text = strings.ToLower(string(f.Enum().Values().ByNumber(m.Get(f).Enum()).Name()))
 		}
@@ -155,7 +179,10 @@ wanted-voters=5: How many nodes vote, if there are as many; odd.
 leader-region=: The region that should have the leader. Empty: any.
 max-staleness=5s: How old a node's state can be for it to verify. Only init can set it.
 audit-issued=true: Whether there is an audit record for each issued token.
-leases=true: Whether services may verify tokens from their own memory.`
+leases=true: Whether services may verify tokens from their own memory.
+max-session=720h: The longest session with a refresh token.
+sessions-per-user=1000: One more ends the user's session that was not renewed for longest.
+adopt-until=: Until when legacy tokens can be adopted: a time, or a duration from now. Adoption opens only once.`
 }
 
 func (c *settingsCommand) Run(ctx context.Context, s *cli.Session) (err error) {
@@ -170,7 +197,9 @@ func (c *settingsCommand) Run(ctx context.Context, s *cli.Session) (err error) {
 	}
 	return s.Answer(settings, err, func(out *cli.Printer) {
 		for _, setting := range settingsOf(settings) {
-			out.Printf("%s=%s\n", setting[0], setting[1])
+			if settings.ProtoReflect().Has(cli.ClusterSetting(setting[0])) { // a cluster of format 1 has fewer
+				out.Printf("%s=%s\n", setting[0], setting[1])
+			}
 		}
 	})
 }

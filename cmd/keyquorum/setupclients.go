@@ -11,7 +11,8 @@ import (
 )
 
 var clientRoles = []identity.Role{
-	identity.Verifier, identity.Issuer, identity.Revoker, identity.Viewer, identity.Operator, identity.Auditor,
+	identity.Verifier, identity.Issuer, identity.Refresher, identity.Revoker, identity.Viewer,
+	identity.Operator, identity.Auditor,
 }
 
 // clients returns the certificates that --client asks for.

@@ -108,6 +108,8 @@ func printStatus(out *cli.Printer, res *v1.StatusResponse) {
 	now := "unknown: the clocks of the voters differ too much"
 	if res.GetClock().GetKnown() {
 		now = cli.Stamp(res.GetClock().GetTime())
+	} else if res.GetClusterId() == "" {
+		now = "unknown until this node is in a cluster"
 	}
 	format := ""
 	if res.GetClusterId() != "" {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/secret"
+	"github.com/keyquorum/keyquorum/internal/token"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -31,19 +32,19 @@ var levels = map[string]v1.VerifyRequest_Consistency{
 }
 
 func (c *verifyCommand) Run(ctx context.Context, s *cli.Session) error {
-	if c.Token == "-" {
-		text, err := s.Read(ctx, "TOKEN", c.Token)
-		if err != nil {
-			return err
-		}
-		if c.Token = strings.TrimSpace(string(text)); c.Token == "" {
-			return cli.Usagef("TOKEN: there is none on stdin")
-		}
+	raw, err := readToken(ctx, s, "TOKEN", c.Token)
+	if err != nil {
+		return err
 	}
-	c.Token = cmp.Or(secret.Unwrap(c.Token), c.Token)
+	if words := strings.Fields(raw); len(words) == 2 && token.IsRefresh(secret.Unwrap(words[1])) {
+		raw = secret.Unwrap(words[0]) // the output of refresh, or of issue --refresh
+	}
+	if token.IsRefresh(raw) {
+		s.Warnf(`TOKEN: is a refresh token: "keyquorum refresh" exchanges it for an access token`)
+	}
 	ctx, call := connect.NewClientContext(ctx)
 	res, err := c.Client.Verify(ctx, &v1.VerifyRequest{
-		Token: c.Token, Audience: c.Audience, Consistency: levels[c.Consistency], OmitClaims: c.omitClaims,
+		Token: raw, Audience: c.Audience, Consistency: levels[c.Consistency], OmitClaims: c.omitClaims,
 	})
 	claims := ""
 	if err == nil && res.GetClaims() != nil {

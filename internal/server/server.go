@@ -95,7 +95,9 @@ func Open(cfg Config) (s *Server, err error) {
 	n := &cfg.Node
 	n.Settings = cfg.Settings.Settings
 	n.AllowHost = slices.Concat(cfg.AllowHost, []string{cfg.Listen, cfg.ProbeListen})
-	n.Mono = monotonic()
+	if n.Mono == nil {
+		n.Mono = monotonic()
+	}
 	n.Registry = cmp.Or(n.Registry, prometheus.NewRegistry())
 	n.Refused = refusal.New(n.Logger, n.Registry)
 	for _, open := range []func(*Config) error{s.openCerts, s.openDisk, s.listen, s.checkCerts, s.openGossip} {

@@ -126,13 +126,19 @@ func advice(e *rpcclient.Error) string {
 	case rpcclient.ErrDeadlineExceeded:
 		return "try again, or allow more time with --timeout"
 	case rpcclient.ErrOutcomeUnknown:
-		if e.Op == "Revoke" || e.Op == "RevokeEverybody" {
+		switch e.Op {
+		case "Revoke", "RevokeOthers", "RevokeEverybody", "SetClaims":
 			return "run it again: until it succeeds, some nodes may accept the tokens"
+		case "Login", "Refresh":
+			return "run it again"
 		}
 		return "check with " + lookUp(e.Op) + " whether it was done"
 	case rpcclient.ErrUnauthenticated:
 		return "authenticate with --tls-cert and --tls-key, or with --api-token-file"
 	case rpcclient.ErrConflict:
+		if e.Op == "Refresh" {
+			return `begin a new session with "keyquorum issue USER --refresh"`
+		}
 		return "another change came first: see " + lookUp(e.Op)
 	case rpcclient.ErrInternal:
 		if e.RequestID == "" {
