@@ -39,6 +39,7 @@ func TokenRoles(asked []v1.APIToken_Role) []identity.Role {
 func TokenLimits(m *v1.APIToken_Limits) fsm.Limits {
 	return fsm.Limits{
 		Users: m.GetUsers(), UserPrefixes: m.GetUserPrefixes(), Audiences: m.GetAudiences(), MaxTTL: m.GetMaxTtl().AsDuration(),
+		MaxSession: m.GetMaxSession().AsDuration(),
 	}
 }
 
@@ -49,6 +50,9 @@ func limitsMessage(l fsm.Limits) *v1.APIToken_Limits {
 	m := &v1.APIToken_Limits{Users: l.Users, UserPrefixes: l.UserPrefixes, Audiences: l.Audiences}
 	if l.MaxTTL != 0 {
 		m.MaxTtl = durationpb.New(l.MaxTTL)
+	}
+	if l.MaxSession != 0 {
+		m.MaxSession = durationpb.New(l.MaxSession)
 	}
 	return m
 }
@@ -97,6 +101,7 @@ func checkCreateAPIToken(req *v1.CreateAPITokenRequest) error {
 		checkOptional("name", req.GetName()),
 		checkDuration("ttl", req.GetTtl(), time.Millisecond),
 		checkDuration("limits.maxTtl", req.GetLimits().GetMaxTtl(), time.Millisecond),
+		checkDuration("limits.maxSession", req.GetLimits().GetMaxSession(), time.Second),
 	)
 }
 

@@ -26,7 +26,7 @@ func MemberRecord(m *v1.Member) fsm.Member {
 	}
 }
 
-// SettingsMessage returns the message for settings. All fields are present.
+// SettingsMessage returns the message for the settings of format 1, all of which are present.
 func SettingsMessage(s fsm.Settings) *v1.Settings {
 	voters := uint32(s.WantedVoters)
 	mode := v1.Settings_OVERLAP
@@ -39,6 +39,16 @@ func SettingsMessage(s fsm.Settings) *v1.Settings {
 		WantedVoters: &voters, LeaderRegion: &s.LeaderRegion,
 		MaxStaleness: durationpb.New(s.MaxStaleness), AuditIssued: &s.AuditIssued, Leases: &s.Leases,
 	}
+}
+
+// SettingsMessageFor returns the message for all settings that a cluster of the format has.
+func SettingsMessageFor(format int, s fsm.Settings) *v1.Settings {
+	m := SettingsMessage(s)
+	if format > fsm.Format {
+		m.MaxSession, m.SessionsPerUser = durationpb.New(s.SessionLifetime()), new(uint32(s.SessionLimit()))
+		m.AdoptUntil = stampOf(s.AdoptUntil)
+	}
+	return m
 }
 
 // FoundingSettings returns the settings of a new cluster: the defaults, except for the fields that are present.
@@ -55,6 +65,7 @@ func SettingsChange(m *v1.Settings) fsm.UpdateSettings {
 	c := fsm.UpdateSettings{
 		ForgetAfter: duration(m.GetForgetAfter()), MinTTL: duration(m.GetMinTtl()),
 		DefaultTTL: duration(m.GetDefaultTtl()), MaxTTL: duration(m.GetMaxTtl()),
+		MaxSession: duration(m.GetMaxSession()),
 	}
 	switch m.GetMode() {
 	case v1.Settings_OVERLAP:
@@ -68,6 +79,12 @@ func SettingsChange(m *v1.Settings) fsm.UpdateSettings {
 	}
 	if m != nil && m.WantedVoters != nil {
 		c.WantedVoters = new(int(m.GetWantedVoters()))
+	}
+	if m != nil && m.SessionsPerUser != nil {
+		c.SessionsPerUser = new(int(m.GetSessionsPerUser()))
+	}
+	if until := m.GetAdoptUntil(); until != nil {
+		c.AdoptUntil = new(until.AsTime().Truncate(time.Millisecond))
 	}
 	return c
 }

@@ -74,6 +74,11 @@ var refusals = map[fsm.Code]connect.Code{
 	fsm.CodeUnknownCaller:    connect.CodeUnauthenticated,
 	fsm.CodeRemovedMember:    connect.CodeNotFound,
 
+	fsm.CodeRefreshOnly:  connect.CodeFailedPrecondition,
+	fsm.CodeSessionBegun: connect.CodeUnavailable,
+	fsm.CodeAdoption:     connect.CodeFailedPrecondition,
+	fsm.CodeCallerLimit:  connect.CodePermissionDenied,
+
 	fsm.CodeMasterKeyInUse:   connect.CodeInvalidArgument,
 	fsm.CodeMasterKeyUsed:    connect.CodeAborted,
 	fsm.CodeMasterKeyLacking: connect.CodeUnavailable,

@@ -50,9 +50,9 @@ var procedures = map[string]procedure{
 	keyquorumv1connect.TokenServiceRevokeProcedure:      {revocations, revoker, scoped(limitRevoke), checked(checkRevoke)},
 	keyquorumv1connect.TokenServiceSessionsProcedure:    {sessions, viewer, scoped(limitUser), checked(checkUser)},
 
-	keyquorumv1connect.LoginServiceLoginProcedure:   {writes, issuer, scoped(limitLogin), checked(checkLogin)},
+	keyquorumv1connect.LoginServiceLoginProcedure:   {writes, issuer, scoped(limitIssue), checked(checkLogin)},
 	keyquorumv1connect.LoginServiceRefreshProcedure: {writes, refresher, scoped(limitRefresh), checked(checkRefresh)},
-	keyquorumv1connect.LoginServiceAdoptProcedure:   {writes, issuer, scoped(limitAdopt), checked(checkAdopt)},
+	keyquorumv1connect.LoginServiceAdoptProcedure:   {writes, issuer, scoped(limitIssue), checked(checkAdopt)},
 	keyquorumv1connect.LoginServiceRevokeOthersProcedure: {
 		revocations, revoker, scoped(limitUser), checked(checkRevokeOthers),
 	},

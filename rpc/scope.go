@@ -53,6 +53,7 @@ func allowToken(l *fsm.Limits, raw string) error {
 	return nil
 }
 
+// limitIssue leaves max-session to the replicated state, which also takes its default from it.
 func limitIssue(l *fsm.Limits, req issuance) error {
 	if err := limitUser(l, req); err != nil {
 		return err
@@ -70,10 +71,6 @@ func limitIssue(l *fsm.Limits, req issuance) error {
 	}
 	return nil
 }
-
-func limitLogin(l *fsm.Limits, req *v1.LoginRequest) error { return limitIssue(l, req) }
-
-func limitAdopt(l *fsm.Limits, req *v1.AdoptRequest) error { return limitIssue(l, req) }
 
 // limitRefresh leaves the limits on audiences and lifetimes to the leader, which opens the session.
 func limitRefresh(l *fsm.Limits, req *v1.RefreshRequest) error {

@@ -10,6 +10,9 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/secret"
+	"github.com/keyquorum/keyquorum/internal/token"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
@@ -25,6 +28,9 @@ func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
 			t.Fatal(err)
 		}
 		req := kind.New().Interface()
+		if refresh, ok := req.(*v1.RefreshRequest); ok {
+			refresh.RefreshToken = RefreshTokenOf("bob")
+		}
 		if err := scope(&fsm.Limits{}, req); err != nil {
 			t.Errorf("%s without limits: %v", name, err)
 		}
@@ -33,4 +39,13 @@ func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
 			t.Errorf("%s with limits: %v", name, err)
 		}
 	}
+}
+
+// RefreshTokenOf returns a refresh token of a user, under some secret.
+func RefreshTokenOf(user string) string {
+	key, err := secret.NewKey(make([]byte, secret.KeySize))
+	if err != nil {
+		panic(err)
+	}
+	return token.Refresh{User: user, Session: "phone", SecretID: fsm.KeyID{Revision: 1}.String(), Number: 1}.Sign(key)
 }

@@ -161,7 +161,14 @@ func checkSettings(s *v1.Settings) error {
 	if _, known := v1.Settings_Mode_name[int32(s.GetMode())]; !known {
 		return fault.Invalid("settings.mode", "must be OVERLAP or STRICT")
 	}
+	if s != nil && s.SessionsPerUser != nil && s.GetSessionsPerUser() == 0 {
+		return fault.Invalid("settings.sessionsPerUser", "must be at least 1")
+	}
+	if until := s.GetAdoptUntil(); until != nil && (!until.IsValid() || until.GetSeconds() <= 0) {
+		return fault.Invalid("settings.adoptUntil", "must be the time when the last legacy token expires")
+	}
 	return cmp.Or(
+		checkDuration("settings.maxSession", s.GetMaxSession(), time.Second),
 		checkDuration("settings.forgetAfter", s.GetForgetAfter(), 0),
 		checkDuration("settings.minTtl", s.GetMinTtl(), time.Millisecond),
 		checkDuration("settings.defaultTtl", s.GetDefaultTtl(), time.Millisecond),

@@ -30,7 +30,7 @@ const (
 	// its own.
 	write
 	revocation
-	// login is a write that waits like a revocation if it replaces a session. The client cannot tell that from a node
+	// login is a write that waits like a revocation if a session has ended. The client cannot tell that from a node
 	// that hangs, so each attempt that times out doubles the time of the next.
 	login
 	// probing is for the client's own requests for the members.
@@ -103,7 +103,7 @@ func call[Req, Res any](ctx context.Context, c *Client, op operation, req *Req, 
 func (c *Client) deadline(ctx context.Context, op operation) time.Time {
 	deadline, isSet := ctx.Deadline()
 	timeout := c.timeout
-	if op.kind == revocation || op.kind == login {
+	if op.kind == revocation {
 		timeout = c.revocationTimeout
 	}
 	if isSet || timeout <= 0 {

@@ -14,13 +14,16 @@ import (
 // request that takes over 150 s from the device and back can look like reuse, and the application needs most of that.
 const maxOfferTime = 30 * time.Second
 
-// timely is call within maxOfferTime.
+// timely is call within maxOfferTime. The timeout applies if ctx has no deadline.
 func timely[Req, Res any](
-	ctx context.Context, c *Client, op operation, req *Req, do procedure[Req, Res],
+	ctx context.Context, c *Client, name string, timeout time.Duration, req *Req, do procedure[Req, Res],
 ) (*Res, error) {
-	ctx, cancel := context.WithDeadline(ctx, earlier(c.deadline(ctx, op), time.Now().Add(maxOfferTime)))
+	if _, isSet := ctx.Deadline(); isSet || timeout <= 0 {
+		timeout = maxOfferTime
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(timeout, maxOfferTime))
 	defer cancel()
-	return call(ctx, c, op, req, do)
+	return call(ctx, c, operation{name, repeatable, login}, req, do)
 }
 
 // Login begins a session that can refresh. All attempts have one request id, which is random unless req has one.
@@ -29,12 +32,12 @@ func (c *Client) Login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResp
 		req = proto.CloneOf(req)
 		req.RequestId = rand.Text()
 	}
-	return timely(ctx, c, operation{"Login", repeatable, login}, req, (*node).Login)
+	return timely(ctx, c, "Login", c.revocationTimeout, req, (*node).Login)
 }
 
 // Refresh exchanges a refresh token. It returns ErrConflict if the user has to log in again.
 func (c *Client) Refresh(ctx context.Context, req *v1.RefreshRequest) (*v1.RefreshResponse, error) {
-	return timely(ctx, c, operation{"Refresh", repeatable, write}, req, (*node).Refresh)
+	return timely(ctx, c, "Refresh", c.timeout, req, (*node).Refresh)
 }
 
 // RevokeOthers ends all sessions of a user but one. It returns when Revoke would.
@@ -49,5 +52,5 @@ func (c *Client) SetClaims(ctx context.Context, req *v1.SetClaimsRequest) (*v1.S
 
 // Adopt begins a session for a verified legacy token. It returns ErrConflict if the user has to log in.
 func (c *Client) Adopt(ctx context.Context, req *v1.AdoptRequest) (*v1.AdoptResponse, error) {
-	return timely(ctx, c, operation{"Adopt", repeatable, write}, req, (*node).Adopt)
+	return timely(ctx, c, "Adopt", c.timeout, req, (*node).Adopt)
 }

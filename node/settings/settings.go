@@ -26,7 +26,8 @@ func (s *Service) GetSettings(context.Context, *v1.GetSettingsRequest) (*v1.GetS
 	if err := s.Unfounded(); err != nil {
 		return nil, err
 	}
-	return &v1.GetSettingsResponse{Settings: rpc.SettingsMessage(s.View().Settings())}, nil
+	view := s.View()
+	return &v1.GetSettingsResponse{Settings: rpc.SettingsMessageFor(view.Format(), view.Settings())}, nil
 }
 
 // UpdateSettings implements keyquorumv1connect.SettingsServiceHandler.
@@ -39,5 +40,5 @@ func (s *Service) update(ctx context.Context, req *v1.UpdateSettingsRequest) (*v
 	if err != nil {
 		return nil, rpc.SettingsError(err)
 	}
-	return &v1.UpdateSettingsResponse{Settings: rpc.SettingsMessage(res.Settings)}, nil
+	return &v1.UpdateSettingsResponse{Settings: rpc.SettingsMessageFor(s.View().Format(), res.Settings)}, nil
 }

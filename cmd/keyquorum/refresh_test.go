@@ -1,0 +1,98 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// atDev returns a shell with a real node.
+func atDev(t *testing.T) *shell {
+	t.Helper()
+	url, _ := startDev(t)
+	return at(t, url)
+}
+
+// pipe runs a command line with a text on stdin, and checks its exit code.
+func (s *shell) pipe(code int, stdin, line string) result {
+	s.t.Helper()
+	s.stdin = stdin
+	return s.must(code, strings.Fields(line)...)
+}
+
+func TestRefreshTakesATokenAsItIsPasted(t *testing.T) {
+	sh := atDev(t)
+	tokens := sh.pipe(0, "", "issue kqr_ada --refresh --idle 7d --max 2w").out
+	access, refresh, _ := strings.Cut(strings.TrimSpace(tokens), "\n")
+	other := sh.pipe(0, "", "issue kqr_ada --refresh --session kqr_phone --json").out
+	wants(t, other, `"refreshToken":"kqr_`)
+	for _, pasted := range []string{tokens, other, "\ufeff\"" + refresh + "\"\r\n", "__Host-refresh=" + refresh + ";"} {
+		r := sh.pipe(0, pasted, "refresh")
+		wants(t, r.errors, "keep the one you have")
+		wants(t, sh.pipe(0, r.out, "verify").out, "kqr_ada")
+	}
+	wants(t, sh.pipe(2, access, "refresh").errors, "not a refresh token")
+	wants(t, sh.pipe(2, tokens+other, "refresh").errors, "has 2 refresh tokens")
+	wants(t, sh.pipe(1, refresh[:30], "refresh").errors, "issue USER --refresh")
+	wants(t, sh.pipe(1, refresh, "verify").errors, `"keyquorum refresh"`)
+	wants(t, sh.pipe(2, "", "revoke "+refresh).errors, "revoke --stdin")
+	sh.pipe(0, tokens, "verify")
+	wants(t, sh.pipe(0, refresh, "revoke --stdin").out, "kqr_ada: 1 session ended")
+	sh.pipe(1, refresh, "refresh")
+	sh.pipe(0, other, "refresh")
+}
+
+func TestSetClaimsEndsAccessTokensAndKeepsTheLogin(t *testing.T) {
+	sh := atDev(t)
+	tokens := sh.pipe(0, `{"role":"admin"}`, "issue ada --refresh --audience shop --label Firefox --claims -").out
+	plain := sh.pipe(0, "", "issue ada --label Terminal").out
+	wants(t, sh.pipe(0, "", "set-claims ada --claims {}").errors, "--audience", "--revoke-plain")
+	wants(t, sh.pipe(0, `{"role":"guest"}`, "set-claims ada --audience shop --claims -").out, "1 session changed;")
+	wants(t, sh.pipe(0, "", "sessions ada").out, "dormant", "Firefox", "Terminal")
+	sh.pipe(1, tokens, "verify --audience shop")
+	wants(t, sh.pipe(0, sh.pipe(0, tokens, "refresh").out, "verify --audience shop").out, "guest")
+	wants(t, sh.pipe(0, "", "set-claims ada --claims {} --revoke-plain").out, "0 sessions changed, 1 ended")
+	sh.pipe(1, plain, "verify")
+}
+
+func TestRevokeExceptKeepsOneSession(t *testing.T) {
+	sh := atDev(t)
+	for kept, flag := range map[string]string{"phone": "--except phone", "": "--except-unnamed"} {
+		tokens := map[string]string{}
+		for _, session := range []string{"", "phone", "laptop"} {
+			tokens[session] = sh.must(0, "issue", "ada", "--session", session).out
+		}
+		wants(t, sh.pipe(0, "", "revoke ada "+flag).out, "2 sessions ended")
+		sh.pipe(0, tokens[kept], "verify")
+	}
+}
+
+func TestUnclearRequestsAboutSessionsAreNotSent(t *testing.T) {
+	sh := at(t, nobody(t))
+	for line, told := range map[string]string{
+		"issue ada --max 7d":                                 "add --refresh",
+		"revoke ada --except=":                               "--except-unnamed",
+		"revoke ada --except a --except b":                   "only one",
+		"revoke ada --except a --session b":                  "leave out --session",
+		"revoke --everybody --except a":                      "name USER",
+		"revoke ada --stdin":                                 "leave out USER",
+		"revoke --stdin":                                     "whole access token",
+		"set-claims ada":                                     "--claims",
+		"set-claims ada --claims {} --session=":              "must not be empty",
+		"set-claims ada --claims {} --session a --session b": "once for each",
+		"settings adopt-until=01/02/2030":                    "is not a time",
+	} {
+		wants(t, sh.pipe(2, "x", line).errors, told)
+	}
+}
+
+func TestTheLimitsOfSessionsAreStoredAndShown(t *testing.T) {
+	sh := atDev(t)
+	wants(t, sh.pipe(0, "", "settings").out, "max-session=720h\n", "sessions-per-user=1000\n")
+	day := time.Now().AddDate(0, 0, 5).Format(time.DateOnly)
+	wants(t, sh.pipe(0, "", "settings max-session=1w sessions-per-user=2 adopt-until="+day).out,
+		"max-session=168h\n", "sessions-per-user=2\n", "adopt-until="+day+"T00:00:00Z\n")
+	wants(t, sh.pipe(1, "", "issue ada --refresh --max 8d").errors, "max-session")
+	sh.pipe(0, "", "api-token create --role issuer,refresher --ttl 1d --max-session 2d")
+	wants(t, sh.pipe(0, "", "api-token").out, "issuer,refresher", "--max-session 48h")
+}

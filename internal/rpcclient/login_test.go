@@ -1,0 +1,81 @@
+package rpcclient_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"path"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// respondAfter makes all nodes respond to a method after a delay.
+func respondAfter[Req, Res any](f *testCluster, method string, delay time.Duration, respond func(*Req) *Res) {
+	h := connect.NewUnaryHandlerSimple(method, func(ctx context.Context, req *Req) (*Res, error) {
+		res := respond(req)
+		select {
+		case <-time.After(delay):
+			return res, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}, uncompressed)
+	f.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+		if path.Base(r.URL.Path) != method {
+			return false
+		}
+		h.ServeHTTP(w, r)
+		return true
+	}
+}
+
+func TestALoginOutlastsTheWaitForANodeThatIsCutOff(t *testing.T) {
+	withNodes(t, 3, func(t *testing.T, f *testCluster) {
+		var last atomic.Pointer[string]
+		respondAfter(f, "Login", 6250*time.Millisecond, func(req *v1.LoginRequest) *v1.LoginResponse {
+			if id, before := req.GetRequestId(), last.Swap(&req.RequestId); id == "" || before != nil && *before != id {
+				t.Errorf("the request id %q is not that of all attempts", id)
+			}
+			return &v1.LoginResponse{Token: "t"}
+		})
+		if _, err := f.client().Login(t.Context(), &v1.LoginRequest{User: "ada"}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestALoginLeavesANodeThatHangs(t *testing.T) {
+	withNodes(t, 3, func(t *testing.T, f *testCluster) {
+		respondAfter(f, "Login", 0, func(*v1.LoginRequest) *v1.LoginResponse { return &v1.LoginResponse{Token: "t"} })
+		c := f.client()
+		verify(t, c)
+		rest(time.Second)
+		f.nodes[0].hang()
+		start := time.Now()
+		if _, err := c.Login(t.Context(), &v1.LoginRequest{User: "ada"}); err != nil || time.Since(start) > 5*time.Second {
+			t.Errorf("after %v: %v", time.Since(start), err)
+		}
+	})
+}
+
+func TestALateRefreshIsGivenUpWhateverTheCallerAllows(t *testing.T) {
+	withNodes(t, 1, func(t *testing.T, f *testCluster) {
+		respondAfter(f, "Refresh", 31*time.Second, func(*v1.RefreshRequest) *v1.RefreshResponse {
+			return &v1.RefreshResponse{Token: "t"}
+		})
+		patient, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		for _, ctx := range []context.Context{t.Context(), patient} {
+			_, err := f.client(rpcclient.WithTimeout(0)).Refresh(ctx, &v1.RefreshRequest{RefreshToken: "r"})
+			if !errors.Is(err, rpcclient.ErrDeadlineExceeded) {
+				t.Errorf("got %v", err)
+			}
+		}
+	})
+}
