@@ -77,7 +77,7 @@ func TestEveryProcedureAnswersJSON(t *testing.T) {
 func TestADecodingErrorHasFieldAndPosition(t *testing.T) {
 	s := serve(t, nil)
 	for _, c := range []struct{ body, field, description string }{
-		{`{"user":"ada","audiense":["api"]}`, "audiense", "unknown field: there are user, session, ttl, audience, claims, renewsKeyId (line 1, column 15)"},
+		{`{"user":"ada","audiense":["api"]}`, "audiense", "unknown field: there are user, session, ttl, audience, claims, renewsKeyId, label (line 1, column 15)"},
 		{`{"user":"ada","ttl":"15"}`, "ttl", `must be seconds as a number, or a duration such as "900s", "1h30m" or "30d" (line 1, column 21)`},
 		{`{"user":"ada","user":"bob"}`, "user", "is given twice (line 1, column 15)"},
 		{`{"claims":{"a":` + strings.Repeat("[", 64<<9) + `}}`, "", "nested deeper than 64 levels (line 1, column 78)"},

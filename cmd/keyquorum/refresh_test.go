@@ -6,13 +6,6 @@ import (
 	"time"
 )
 
-// atDev returns a shell with a real node.
-func atDev(t *testing.T) *shell {
-	t.Helper()
-	url, _ := startDev(t)
-	return at(t, url)
-}
-
 // pipe runs a command line with a text on stdin, and checks its exit code.
 func (s *shell) pipe(code int, stdin, line string) result {
 	s.t.Helper()
