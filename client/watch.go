@@ -77,7 +77,8 @@ func (c *Client) beginWatch(ctx context.Context, w *watch, user *Verified) error
 	all.record(first, []*watch{w})
 	c.memory.wake()
 	all.awaitLease(ctx)
-	if w.cover.Load() == nil && c.memory.holder() != nil {
+	// A verdict is not noted if the session ends at that very moment. The next one then says so.
+	for try := 0; try < 2 && ctx.Err() == nil && w.cover.Load() == nil && c.memory.holder() != nil; try++ {
 		_ = all.ask(ctx, w) // it cancels an ended watch; after a failure, polls take over
 	}
 	return nil

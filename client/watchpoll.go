@@ -131,7 +131,7 @@ func watchBatches(all []*watch) (batches [][]*watch) {
 func (ws *watches) ask(ctx context.Context, w *watch) error {
 	batch := []*watch{w}
 	call := ws.send(ctx, ws.request(batch))
-	if call.err == nil { // only polls count towards watchPatience
+	if call.err == nil { // a caller's short deadline must not count towards watchPatience
 		ws.record(call, batch)
 	}
 	return call.verdict(0)

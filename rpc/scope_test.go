@@ -16,7 +16,7 @@ import (
 )
 
 func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
-	unrestricted := []string{"Verify", "VerifyBatch", "Follow", "Members"}
+	unrestricted := []string{"Verify", "VerifyBatch", "Follow", "Alive", "Members"}
 	for name, method := range methods {
 		scope := procedures[name].scope
 		if scope == nil {
