@@ -46,6 +46,9 @@ func (s *Service) beginWatch(ctx context.Context, req *v1.AliveRequest) (*v1.Ali
 		return &v1.AliveResponse{Results: []*v1.AliveResponse_Result{watchEnded(v.GetReason())}}, nil
 	}
 	w := &v1.Watch{User: v.GetUser(), Session: v.GetSession(), Id: v.GetKeyId(), ExpiresAt: v.GetExpiresAt()}
+	if of, ok := from.view.RefreshState(v.GetUser(), v.GetSession()); ok {
+		w.Id, w.ExpiresAt = of.LastingID().String(), nil
+	}
 	res, err := s.aliveCaughtUp(ctx, from, []*v1.Watch{w}, req.GetCallerId())
 	if err == nil {
 		res.Watch = w
@@ -115,6 +118,9 @@ func watchEnd(view *fsm.View, w *v1.Watch, id fsm.KeyID) (time.Time, bool) {
 	of, ok := view.Session(w.GetUser(), w.GetSession())
 	if !ok {
 		return time.Time{}, false
+	}
+	if r, ok := view.RefreshState(w.GetUser(), w.GetSession()); ok && r.LastingID() == id {
+		return time.Unix(r.Until(), 0), true
 	}
 	key := of.Key(id)
 	if key == nil {
