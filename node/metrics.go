@@ -83,6 +83,9 @@ func (n *Node) watchMetrics() {
 		}},
 		{"keyquorum_voters", "Voters in Raft's configuration.", func() float64 { return float64(len(n.raft.Voters())) }},
 		{"keyquorum_sessions", "Sessions of all users.", func() float64 { return float64(n.fsm.View().SessionCount()) }},
+		{"keyquorum_sessions_dormant", "Sessions that can refresh and have no signing key.", func() float64 {
+			return float64(n.fsm.View().DormantCount())
+		}},
 		{"keyquorum_keys", "Keys of all sessions.", func() float64 { return float64(n.fsm.View().KeyCount()) }},
 		{"keyquorum_revision", "Revision of the state.", func() float64 { return float64(n.fsm.View().Revision()) }},
 		{"keyquorum_lease_callers", "Callers that verify tokens from their own memory because this node lets them.", func() float64 { return float64(n.leases.Callers()) }},

@@ -189,6 +189,7 @@ func (n *Node) build() {
 		Node: n.cfg.Name, Leader: leader, Reading: n.reading, State: n.fsm.State, Freshness: n.freshness, Settler: settler{n}, Keyring: ring,
 		Propose: n.propose, Keep: n.leases.Keep, Now: n.clock.Now, Last: n.logTime.Last, Uncertainty: n.clock.Uncertainty, Logger: n.log, Unconfirmed: n.raft.Unconfirmed,
 		Surplus: func(sessions int) { n.metrics.surplus.Add(float64(sessions)) }, Progress: returns{n},
+		Secrets: ring, Registry: n.cfg.Registry,
 	})
 	audit := &auditing.Service{
 		Trail: n.trail, Self: n.cfg.ID, View: n.fsm.View, Reading: n.reading, Round: n.freshness.Round,
@@ -196,7 +197,7 @@ func (n *Node) build() {
 	n.Services.Tokens, n.Services.Sessions, n.Services.Leases = tokens, tokens, n.leases
 	n.Services.Keyring, n.Services.Membership = n.keyring, membership{n.members, n.space}
 	n.Services.Cluster = &cluster{n.members, n.logTime, n}
-	n.Services.Upgrade, n.Services.Watches = n.members, tokens
+	n.Services.Upgrade, n.Services.Watches, n.Services.Logins = n.members, tokens, tokens
 	n.Services.Settings = &settings.Service{Leader: leader, View: n.fsm.View, Unfounded: n.members.Unfounded, Propose: n.propose}
 	n.access = &access.Service{
 		Leader: leader, State: n.fsm.State, Age: n.freshness.Age, Propose: n.propose, Settle: n.settle,
@@ -315,7 +316,8 @@ func (n *Node) others() []string {
 // propose puts a command through the log, unless it would leave an audit record that cannot be written. Ticks leave none, so
 // verification goes on. It refuses new tokens earlier, when the disks reach their reserve.
 func (n *Node) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
-	if _, issue := cmd.Op.(fsm.Issue); issue {
+	switch cmd.Op.(type) {
+	case fsm.Issue, fsm.Login, fsm.Refresh:
 		if err := n.space.CheckIssue(); err != nil {
 			return fsm.Result{}, err
 		}

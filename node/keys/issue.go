@@ -38,41 +38,46 @@ func (s *Service) issue(ctx context.Context, req *v1.IssueRequest) (*v1.IssueRes
 		return nil, err // before anything is recorded
 	}
 	renews, _ := fsm.ParseKeyID(req.GetRenewsKeyId()) // its form was checked
-	res, err := s.record(ctx, fsm.Issue{
-		User: spec.Subject, Session: spec.Session, TTL: req.GetTtl().AsDuration(), Renews: renews, TokenID: spec.ID,
+	res, err := s.record(ctx, spec.Subject, spec.Session, func(key *fsm.Candidate) (fsm.Op, error) {
+		return fsm.Issue{
+			User: spec.Subject, Session: spec.Session, TTL: req.GetTtl().AsDuration(), Renews: renews, TokenID: spec.ID,
+			Label: req.Label, Candidate: key,
+		}, nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	s.cfg.Surplus(res.Ended)
-	spec.Issuer, spec.KeyID = res.Issuer, res.Key.ID.String()
-	spec.IssuedAt, spec.ExpiresAt = res.IssuedAt, res.ExpiresAt
-	signed, err := s.sign(spec, res.Key)
+	signed, err := s.sign(spec, res)
 	if err != nil {
 		return nil, err
 	}
 	return &v1.IssueResponse{
 		Token:     signed,
-		KeyId:     spec.KeyID,
+		KeyId:     res.Key.ID.String(),
 		IssuedAt:  timestamppb.New(res.IssuedAt),
 		ExpiresAt: timestamppb.New(res.ExpiresAt),
 		Warnings:  warnings(signed),
 	}, nil
 }
 
-// record commits an Issue. It makes a new key only if the state seems to need one. If the state needs one after all, it refuses
-// the command, which changes nothing, and record proposes it again with a key.
-func (s *Service) record(ctx context.Context, op fsm.Issue) (fsm.Result, error) {
-	if !s.needsKey(op.User, op.Session) {
+// opWithKey returns an operation with a new signing key, or without one for nil.
+type opWithKey func(*fsm.Candidate) (fsm.Op, error)
+
+// record commits an Issue or a Refresh. It makes a new key only if the state seems to need one. If the state needs one
+// after all, it refuses the command, which changes nothing, and record proposes it again with a key.
+func (s *Service) record(ctx context.Context, user, session string, build opWithKey) (fsm.Result, error) {
+	if !s.needsKey(user, session) {
+		op, err := build(nil)
+		if err != nil {
+			return fsm.Result{}, err
+		}
 		res, err := s.propose(ctx, op)
 		if !errors.Is(err, &fsm.Refusal{Code: fsm.CodeNeedCandidate}) {
 			return res, err
 		}
 	}
-	return s.proposeWithKey(ctx, op.User, func(candidate fsm.Candidate) fsm.Op {
-		op.Candidate = &candidate
-		return op
-	})
+	return s.proposeWithKey(ctx, user, build)
 }
 
 // propose commits an operation for the caller of ctx.
@@ -82,13 +87,17 @@ func (s *Service) propose(ctx context.Context, op fsm.Op) (fsm.Result, error) {
 
 // proposeWithKey commits an operation with a new key for the user. If the master key that seals the new key has been retired
 // meanwhile, the state refuses the operation. Then proposeWithKey tries again, as this node knows the new master key by then.
-func (s *Service) proposeWithKey(ctx context.Context, user string, op func(fsm.Candidate) fsm.Op) (fsm.Result, error) {
+func (s *Service) proposeWithKey(ctx context.Context, user string, build opWithKey) (fsm.Result, error) {
 	for range 3 {
 		random, sealed, err := s.cfg.Keyring.NewKey(user)
 		if err != nil {
-			return fsm.Result{}, fmt.Errorf("make a key: %w", err)
+			return fsm.Result{}, fmt.Errorf("make a key: %w", ownFault(err))
 		}
-		res, err := s.propose(ctx, op(fsm.Candidate{Random: random, Sealed: sealed}))
+		op, err := build(&fsm.Candidate{Random: random, Sealed: sealed})
+		if err != nil {
+			return fsm.Result{}, err
+		}
+		res, err := s.propose(ctx, op)
 		if !errors.Is(err, &fsm.Refusal{Code: fsm.CodeMasterKeyRetired}) {
 			return res, err
 		}
@@ -107,10 +116,13 @@ func (s *Service) needsKey(user, id string) bool {
 	return known && session.NeedsKey(now.Add(ahead))
 }
 
-func (s *Service) sign(spec token.Spec, key fsm.Key) (string, error) {
+// sign signs the access token that a command has recorded.
+func (s *Service) sign(spec token.Spec, res fsm.Result) (string, error) {
+	key := res.Key
+	spec.Issuer, spec.KeyID, spec.IssuedAt, spec.ExpiresAt = res.Issuer, key.ID.String(), res.IssuedAt, res.ExpiresAt
 	opened, err := s.cfg.Keyring.Open(spec.Subject, key.ID.Random, key.Sealed)
 	if err != nil {
-		return "", fmt.Errorf("open key %s: %w", key.ID, err)
+		return "", fmt.Errorf("open key %s: %w", key.ID, ownFault(err))
 	}
 	defer opened.Wipe()
 	return token.Sign(spec, opened)

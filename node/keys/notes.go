@@ -38,12 +38,16 @@ func whyNotAToken(raw string) string {
 	return "the token's signature is wrong: send the token as Issue returned it"
 }
 
-// refuseAPIToken returns an error for an API token in place of a user. Revoking that user would leave the API token
-// valid, and write it to the audit log. A user who really has such a name can still be logged out.
-func refuseAPIToken(user string, view *fsm.View) error {
-	id, _, ok := identity.ParseAPIToken(secret.Unwrap(user))
-	if !ok || len(view.Sessions(user)) > 0 {
+// refuseCredential returns an error for an API token or a refresh token in place of a user. Revoking that user would
+// leave the token valid, and write it to the audit log. A user who really has such a name can still be logged out.
+func refuseCredential(user string, view *fsm.View) error {
+	id, _, api := identity.ParseAPIToken(secret.Unwrap(user))
+	_, refresh := token.ParseRefresh(secret.Unwrap(user))
+	if !api && !refresh || len(view.Sessions(user)) > 0 {
 		return nil
+	}
+	if refresh {
+		return fault.Invalid("user", "is a refresh token, and was not revoked: send it as the token to revoke")
 	}
 	return fault.Invalid("user", `is an API token, and was not revoked: use "keyquorum api-token revoke `+id+`"`)
 }
@@ -52,6 +56,8 @@ func refuseAPIToken(user string, view *fsm.View) error {
 func whyNoneEnded(req *v1.RevokeRequest, view *fsm.View) string {
 	const spelling = " (case, spaces and quotes count)"
 	switch {
+	case token.IsRefresh(req.GetToken()):
+		return "the refresh token's session has already ended, or is in another cluster"
 	case req.Token != nil:
 		return "no session has the token's key: the session has already ended, the token is from another cluster, " +
 			"or the key was rotated; in that case, revoke the newest token, or name the user and the session"

@@ -2,6 +2,7 @@ package keys
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -101,4 +102,21 @@ func (s *Service) round(ctx context.Context, urgent bool) error {
 		return fmt.Errorf("%w: too many requests wait for it to catch up", fault.ErrBehind)
 	}
 	return s.cfg.Freshness.Round(ctx, urgent)
+}
+
+// lookUp calls find with the current state. If that returns errAhead, it calls it again after a freshness round, which
+// a deposed leader cannot complete without catching up.
+func lookUp[T any](ctx context.Context, s *Service, find func(reading) (T, error)) (T, error) {
+	found, err := find(reading{view: s.view()})
+	if !errors.Is(err, errAhead) {
+		return found, err
+	}
+	if err := s.round(ctx, false); err != nil {
+		return found, err
+	}
+	from, err := s.readAfterRound(v1.VerifyRequest_BOUNDED)
+	if err != nil {
+		return found, err
+	}
+	return find(from)
 }

@@ -1,5 +1,5 @@
 // Package keys is what Keyquorum is for: it issues tokens, each signed with the key of its session, verifies them from the node's
-// memory, rotates the keys, and ends sessions. It implements TokenService and SessionService.
+// memory, rotates the keys, and ends sessions. It implements TokenService, SessionService and LoginService.
 package keys
 
 import (
@@ -7,6 +7,8 @@ import (
 	"context"
 	"log/slog"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/secret"
@@ -67,6 +69,8 @@ type Config struct {
 	// Settler replaces Settle, and waits only for what concerns the user; optional.
 	Settler Settler
 	Keyring Keyring
+	// Secrets is needed only for sessions that can refresh.
+	Secrets Secrets
 	// Keep notes that a caller can keep its verdict on a key, by a state at the position. It returns false if the caller must not:
 	// leases.Book.Keep.
 	Keep func(ctx context.Context, callerID []byte, key fsm.KeyID, position uint64) bool
@@ -88,18 +92,22 @@ type Config struct {
 	MaxWaiters int
 	// Logger gets a sample of the tokens that were refused; nil for no log.
 	Logger *slog.Logger
+	// Registry gets the metrics; nil for none.
+	Registry prometheus.Registerer
 }
 
-// Service implements keyquorumv1connect.TokenServiceHandler and SessionServiceHandler. Its methods are safe for concurrent use.
+// Service implements keyquorumv1connect.TokenServiceHandler, SessionServiceHandler and LoginServiceHandler.
+// Its methods are safe for concurrent use.
 type Service struct {
 	cfg Config
 	// ahead and urgent are semaphores for requests that wait for a round.
 	ahead, urgent chan struct{}
-	// revocations is a semaphore for Revoke and RevokeEverybody.
-	revocations chan struct{}
+	// revocations is a semaphore for calls that end sessions or change claims, and ended for awaitEnd.
+	revocations, ended chan struct{}
 	// large is held while a command that ends many sessions is in the log.
 	large    chan struct{}
 	refusals refusals
+	metrics  metrics
 }
 
 // maxRevocations limits the revocations at a time on the leader. They can wait long, and must leave capacity for other writes.
@@ -114,8 +122,12 @@ func New(cfg Config) *Service {
 	if cfg.Surplus == nil {
 		cfg.Surplus = func(int) {}
 	}
+	if cfg.Secrets == nil {
+		cfg.Secrets = noSecrets{}
+	}
 	return &Service{
 		cfg: cfg, ahead: make(chan struct{}, waiters), urgent: make(chan struct{}, waiters),
 		revocations: make(chan struct{}, maxRevocations), large: make(chan struct{}, 1), refusals: refusals{log: cfg.Logger, limiter: newSample()},
+		ended: make(chan struct{}, maxRevocations/2), metrics: newMetrics(cfg.Registry),
 	}
 }

@@ -15,7 +15,6 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
-	"github.com/keyquorum/keyquorum/internal/secret"
 	"github.com/keyquorum/keyquorum/internal/token"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -27,8 +26,8 @@ func (s *Service) Rotate(ctx context.Context, req *v1.RotateRequest) (*v1.Rotate
 }
 
 func (s *Service) rotate(ctx context.Context, req *v1.RotateRequest) (*v1.RotateResponse, error) {
-	res, err := s.proposeWithKey(ctx, req.GetUser(), func(candidate fsm.Candidate) fsm.Op {
-		return fsm.Rotate{User: req.GetUser(), Session: req.GetSession(), Candidate: candidate}
+	res, err := s.proposeWithKey(ctx, req.GetUser(), func(key *fsm.Candidate) (fsm.Op, error) {
+		return fsm.Rotate{User: req.GetUser(), Session: req.GetSession(), Candidate: *key}, nil
 	})
 	if err != nil {
 		return nil, err
@@ -42,20 +41,21 @@ func (s *Service) Revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.Revoke
 }
 
 func (s *Service) revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.RevokeResponse, error) {
-	if err := refuseAPIToken(req.GetUser(), s.view()); err != nil {
+	if err := refuseCredential(req.GetUser(), s.view()); err != nil {
 		return nil, err
 	}
 	user := req.GetUser()
 	var op fsm.Op = fsm.Revoke{User: user, Session: req.GetSession(), Unnamed: req.GetUnnamed()}
 	if req.Token != nil {
 		var err error
-		if op, user, err = s.logout(ctx, req.GetToken()); err != nil {
-			return nil, err
-		}
-		if op == nil {
+		user = token.ClaimedSubject(req.GetToken())
+		if op, err = s.logout(ctx, req.GetToken()); errors.Is(err, errForged) {
 			return &v1.RevokeResponse{
 				Revision: s.view().Revision(), Finality: &v1.Finality{}, Note: new(whyNotAToken(req.GetToken())),
 			}, nil
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	res, finality, err := s.end(ctx, op, user)
@@ -69,49 +69,20 @@ func (s *Service) revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.Revoke
 	return response, nil
 }
 
-// logout returns the operation that ends the session of a token; nil if the token is forged. The token's dates do not matter: who logs
-// out with an expired token wants to be logged out as well. If the session no longer has the token's key, there is nothing to end, but
-// an earlier call can have ended it and not have returned. So the operation is one to wait for.
-// logout also returns the user that the token names.
-func (s *Service) logout(ctx context.Context, raw string) (fsm.Op, string, error) {
-	op, user, err := s.sessionOf(reading{view: s.view()}, raw)
-	if !errors.Is(err, errAhead) {
-		return op, user, err
-	}
-	// The token is newer than the state, or forged, or another cluster's.
-	if err := s.round(ctx, false); err != nil {
-		return nil, "", err
-	}
-	from, err := s.readAfterRound(v1.VerifyRequest_BOUNDED)
-	if err != nil {
-		return nil, "", err
-	}
-	return s.sessionOf(from, raw)
+// RevokeOthers ends all sessions of a user but one. It returns when Revoke would.
+func (s *Service) RevokeOthers(ctx context.Context, req *v1.RevokeOthersRequest) (*v1.RevokeOthersResponse, error) {
+	return rpc.AtLeader(ctx, s.cfg.Leader, req, s.revokeOthers)
 }
 
-// sessionOf is logout with the keys of one state.
-func (s *Service) sessionOf(from reading, raw string) (fsm.Op, string, error) {
-	var op fsm.Revoke
-	var opened *secret.Key
-	defer func() { opened.Wipe() }()
-	_, reason, err := token.Verify(raw, token.Check{
-		Now: time.Unix(0, 0), // before the token's dates, which are judged after the signature
-		Key: func(user, session, kid string) (_ *secret.Key, err error) {
-			op = fsm.Revoke{User: user, Session: session}
-			op.Key, _ = fsm.ParseKeyID(kid)
-			opened, err = s.key(from, user, session, kid)
-			return opened, err
-		},
-	})
-	switch {
-	case err != nil:
-		return nil, "", err
-	case reason == token.NotYetValid:
-		return op, op.User, nil
-	case reason == token.KeyNotFound:
-		return fsm.Tick{}, op.User, nil
+func (s *Service) revokeOthers(ctx context.Context, req *v1.RevokeOthersRequest) (*v1.RevokeOthersResponse, error) {
+	if err := refuseCredential(req.GetUser(), s.view()); err != nil {
+		return nil, err
 	}
-	return nil, "", nil // there is nothing to do
+	res, finality, err := s.end(ctx, fsm.RevokeOthers{User: req.GetUser(), Keep: req.GetKeepSession()}, req.GetUser())
+	if err != nil {
+		return nil, err
+	}
+	return &v1.RevokeOthersResponse{Sessions: uint32(res.Ended), Revision: res.Revision, Finality: finality}, nil
 }
 
 // RevokeEverybody ends all sessions of all users. It returns once no node accepts a token of them.
@@ -135,7 +106,7 @@ func (s *Service) end(ctx context.Context, op fsm.Op, user string) (fsm.Result, 
 		return fsm.Result{}, nil, fmt.Errorf("%w: %d revocations wait for nodes that do not answer", fault.ErrOverloaded, cap(s.revocations))
 	}
 	start := time.Now()
-	res, err := s.proposeEnd(ctx, op)
+	res, err := s.proposeEnd(ctx, op, user)
 	if err != nil {
 		return res, nil, err
 	}
@@ -152,8 +123,8 @@ const fewSessions = 32
 
 // proposeEnd commits a command that ends sessions. No log entry has two commands that end many, as other writes wait while it is
 // applied.
-func (s *Service) proposeEnd(ctx context.Context, op fsm.Op) (fsm.Result, error) {
-	if r, ok := op.(fsm.Revoke); ok && r.All() && len(s.view().Sessions(r.User)) > fewSessions {
+func (s *Service) proposeEnd(ctx context.Context, op fsm.Op, user string) (fsm.Result, error) {
+	if coversUser(op) && len(s.view().Sessions(user)) > fewSessions {
 		select {
 		case s.large <- struct{}{}:
 			defer func() { <-s.large }()
@@ -164,7 +135,20 @@ func (s *Service) proposeEnd(ctx context.Context, op fsm.Op) (fsm.Result, error)
 	return s.propose(ctx, op)
 }
 
-// Sessions returns the sessions of a user that have valid tokens, without key material.
+// coversUser reports whether an operation can change any number of a user's sessions.
+func coversUser(op fsm.Op) bool {
+	switch op := op.(type) {
+	case fsm.Revoke:
+		return op.All()
+	case fsm.SetClaims:
+		return op.Session == nil
+	case fsm.RevokeOthers:
+		return true
+	}
+	return false
+}
+
+// Sessions returns the sessions of a user that have valid tokens or can refresh, without key material.
 func (s *Service) Sessions(ctx context.Context, req *v1.SessionsRequest) (*v1.SessionsResponse, error) {
 	if err := s.cfg.Reading(); err != nil {
 		return nil, err
@@ -177,8 +161,14 @@ func (s *Service) Sessions(ctx context.Context, req *v1.SessionsRequest) (*v1.Se
 	if err != nil {
 		return nil, err
 	}
-	live := slices.DeleteFunc(from.view.Sessions(req.GetUser()), func(one *fsm.Session) bool { return one.LastExpiry <= now.UnixMilli() })
-	return &v1.SessionsResponse{Sessions: messages(live), Revision: from.view.Revision()}, nil
+	live := slices.DeleteFunc(from.view.Sessions(req.GetUser()), func(one *fsm.Session) bool {
+		state, refreshes := from.view.RefreshState(one.User(), one.ID())
+		if refreshes {
+			return state.Until() <= now.Unix()
+		}
+		return one.LastExpiry <= now.UnixMilli()
+	})
+	return &v1.SessionsResponse{Sessions: messages(from.view, live), Revision: from.view.Revision()}, nil
 }
 
 // defaultPage is the number of sessions on a page.
@@ -196,7 +186,7 @@ func (s *Service) List(_ context.Context, req *v1.SessionServiceListRequest) (*v
 	size := cmp.Or(int(req.GetPageSize()), defaultPage)
 	view := s.view()
 	page := view.SessionsAfter(user, id, size+1)
-	res := &v1.SessionServiceListResponse{Sessions: messages(page[:min(size, len(page))]), Revision: view.Revision()}
+	res := &v1.SessionServiceListResponse{Sessions: messages(view, page[:min(size, len(page))]), Revision: view.Revision()}
 	if len(page) > size {
 		res.NextPageToken = pageToken(page[size-1].User(), page[size-1].ID())
 	}
@@ -221,7 +211,7 @@ func readPageToken(text string) (user, session string, err error) {
 	return user, session, nil
 }
 
-func messages(sessions []*fsm.Session) []*v1.Session {
+func messages(view *fsm.View, sessions []*fsm.Session) []*v1.Session {
 	all := make([]*v1.Session, len(sessions))
 	for i, s := range sessions {
 		all[i] = &v1.Session{
@@ -231,6 +221,12 @@ func messages(sessions []*fsm.Session) []*v1.Session {
 		}
 		if s.Old != nil {
 			all[i].OldKeyId = s.Old.ID.String()
+		}
+		if label := view.Label(s.User(), s.ID()); label != "" {
+			all[i].Label = &label
+		}
+		if state, ok := view.RefreshState(s.User(), s.ID()); ok {
+			all[i].RefreshExpiresAt = timestamppb.New(time.Unix(state.Until(), 0))
 		}
 	}
 	return all

@@ -253,11 +253,8 @@ func (s *Service) key(from reading, user, session, kid string) (*secret.Key, err
 		return nil, nil //nolint:nilnil // as above
 	}
 	opened, err := s.cfg.Keyring.Open(user, id.Random, key.Sealed)
-	if errors.Is(err, fault.ErrKeyring) {
-		err = fmt.Errorf("%w: %w", fault.ErrMasterKey, err)
-	}
 	if err != nil {
-		return nil, fmt.Errorf("open key %s: %w", id, err)
+		return nil, fmt.Errorf("open key %s: %w", id, ownFault(err))
 	}
 	return opened, nil
 }

@@ -1,0 +1,122 @@
+package keys
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/token"
+	"github.com/keyquorum/keyquorum/rpc"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// Login begins a session that can refresh. If it replaces a session, it returns when Revoke would.
+func (s *Service) Login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResponse, error) {
+	return rpc.AtLeader(ctx, s.cfg.Leader, req, s.login)
+}
+
+func (s *Service) login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResponse, error) {
+	claims, err := json.Marshal(req.GetClaims().AsMap())
+	if err != nil {
+		return nil, fault.Invalid("claims", "cannot be written as JSON")
+	}
+	// With another audience or other claims it is another login, whatever the request id says.
+	session, request := identify("login", req.GetAudience(), string(claims)+cmp.Or(req.GetRequestId(), token.NewID()))
+	res, err := s.begin(ctx, fsm.Login{
+		User: req.GetUser(), Session: cmp.Or(req.GetSession(), session), Request: request, Label: req.GetLabel(),
+		TTL: req.GetTtl().AsDuration(), Idle: req.GetIdle().AsDuration(), Max: req.GetMax().AsDuration(),
+	}, token.Grant{Audience: req.GetAudience(), Claims: req.GetClaims()})
+	if err != nil {
+		return nil, err
+	}
+	s.metrics.logins.Inc()
+	return &v1.LoginResponse{
+		Token: res.GetToken(), KeyId: res.GetKeyId(), IssuedAt: res.GetIssuedAt(), ExpiresAt: res.GetExpiresAt(),
+		RefreshToken: res.GetRefreshToken(), SessionExpiresAt: res.GetSessionExpiresAt(), Session: res.GetSession(),
+		Warnings: warnings(res.GetToken()),
+	}, nil
+}
+
+// Adopt begins a session for a legacy token. Each audience gets its own session, so that services that share the legacy
+// token do not replace each other's.
+func (s *Service) Adopt(ctx context.Context, req *v1.AdoptRequest) (*v1.AdoptResponse, error) {
+	return rpc.AtLeader(ctx, s.cfg.Leader, req, s.adopt)
+}
+
+func (s *Service) adopt(ctx context.Context, req *v1.AdoptRequest) (*v1.AdoptResponse, error) {
+	expires := req.GetLegacyExpiresAt().AsTime()
+	if expires.Unix() <= 0 { // the zero time would make this an ordinary login
+		return nil, fault.Invalid("legacyExpiresAt", "must be the legacy token's expiry")
+	}
+	session, request := identify("adopt", req.GetAudience(), string(req.GetLegacyHash()))
+	res, err := s.begin(ctx, fsm.Login{
+		User: req.GetUser(), Session: session, Request: request, Label: req.GetLabel(),
+		TTL: req.GetTtl().AsDuration(), LegacyExpires: expires,
+	}, token.Grant{Audience: req.GetAudience(), Claims: req.GetClaims()})
+	if err != nil {
+		return nil, err
+	}
+	s.metrics.adoptions.Inc()
+	return &v1.AdoptResponse{
+		Token: res.GetToken(), KeyId: res.GetKeyId(), IssuedAt: res.GetIssuedAt(), ExpiresAt: res.GetExpiresAt(),
+		RefreshToken: res.RefreshToken, SessionExpiresAt: res.GetSessionExpiresAt(), Session: res.GetSession(),
+	}, nil
+}
+
+// identify returns a session id and a nonzero request number that all attempts of one login share.
+func identify(kind string, audience []string, text string) (session string, request uint64) {
+	names := strings.Join(slices.Sorted(slices.Values(audience)), "\x00") // names have no control characters
+	sum := sha256.Sum256([]byte(kind + "\n" + names + "\n" + text))
+	return hex.EncodeToString(sum[:12]), binary.BigEndian.Uint64(sum[12:]) | 1
+}
+
+// begin commits a login with a new secret and key, and signs its tokens.
+func (s *Service) begin(ctx context.Context, op fsm.Login, grant token.Grant) (*v1.RefreshResponse, error) {
+	if !s.view().Founded() {
+		return nil, fault.ErrNotFounded
+	}
+	op.TokenID = token.NewID()
+	res, err := s.proposeWithKey(ctx, op.User, func(key *fsm.Candidate) (_ fsm.Op, err error) {
+		op.Candidate = *key
+		op.Secret, op.Claims, err = s.newSecret(op.User, grant)
+		return op, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.cfg.Surplus(res.Ended)
+	session, err := s.open(op.User, op.Session, res.Grant.State) // a repeat keeps the stored secret and claims
+	if err != nil {
+		return nil, err
+	}
+	defer session.secret.Wipe()
+	if res.Grant.Binds {
+		if _, err := s.cfg.Settler.Settle(ctx, res, op.User); err != nil {
+			return nil, err
+		}
+	}
+	return s.signGrant(session, op.TokenID, res)
+}
+
+// newSecret returns a new sealed secret, and the grant sealed under it.
+func (s *Service) newSecret(user string, grant token.Grant) (fsm.Candidate, []byte, error) {
+	random, sealed, err := s.cfg.Secrets.NewSecret(user)
+	if err != nil {
+		return fsm.Candidate{}, nil, fmt.Errorf("make a secret: %w", ownFault(err))
+	}
+	key, err := s.cfg.Secrets.OpenSecret(user, random, sealed)
+	if err != nil {
+		return fsm.Candidate{}, nil, fmt.Errorf("open a new secret: %w", ownFault(err))
+	}
+	defer key.Wipe()
+	claims, err := grant.Seal(key)
+	return fsm.Candidate{Random: random, Sealed: sealed}, claims, err
+}

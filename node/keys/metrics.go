@@ -1,0 +1,47 @@
+package keys
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/keyquorum/keyquorum/fsm"
+)
+
+// metrics are about sessions that can refresh. All series exist from the start, so that alerts see the first event.
+type metrics struct {
+	logins, adoptions, claims prometheus.Counter
+
+	// The outcomes of refreshes.
+	offered, repeated, accessOnly, reused, ended, invalid prometheus.Counter
+}
+
+func newMetrics(registry prometheus.Registerer) metrics {
+	factory := promauto.With(registry)
+	kind := factory.NewCounterVec(prometheus.CounterOpts{
+		Name: "keyquorum_logins_total", Help: "Logins with a refresh token that this node carried out as the leader.",
+	}, []string{"kind"}).WithLabelValues
+	outcome := factory.NewCounterVec(prometheus.CounterOpts{
+		Name: "keyquorum_refreshes_total", Help: "Refresh tokens that this node judged, by outcome.",
+	}, []string{"outcome"}).WithLabelValues
+	return metrics{
+		logins: kind("login"), adoptions: kind("adoption"),
+		claims: factory.NewCounter(prometheus.CounterOpts{
+			Name: "keyquorum_claims_changed_total", Help: "Sessions whose claims this node replaced as the leader.",
+		}),
+		offered: outcome("offered"), repeated: outcome("repeated"), accessOnly: outcome("access_only"),
+		reused: outcome("reused"), ended: outcome("ended"), invalid: outcome("invalid"),
+	}
+}
+
+// outcome returns the counter for a committed refresh.
+func (m *metrics) outcome(g *fsm.Grant) prometheus.Counter {
+	switch {
+	case g.Reused:
+		return m.reused
+	case g.Offer == 0:
+		return m.accessOnly
+	case g.Repeated:
+		return m.repeated
+	}
+	return m.offered
+}

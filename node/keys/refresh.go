@@ -1,0 +1,173 @@
+package keys
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/token"
+	"github.com/keyquorum/keyquorum/rpc"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// Why a refresh token is refused. logInAgain makes them errors for callers.
+var (
+	errMalformed = errors.New(`is not a whole refresh token, which begins with "kqr_"`)
+	errForged    = errors.New("has a wrong signature")
+	errAudience  = errors.New("is for another audience")
+	errEnded     = errors.New("its session has ended, or is in another cluster")
+	errReused    = errors.New("was reused, so it may have been copied, and its session has been ended")
+)
+
+func logInAgain(why error) error {
+	message := why.Error() + ": the user has to log in again"
+	return &fsm.Refusal{Code: fsm.CodeSessionEnded, Field: "refreshToken", Message: message}
+}
+
+// Refresh exchanges a refresh token for an access token, and usually for another refresh token.
+func (s *Service) Refresh(ctx context.Context, req *v1.RefreshRequest) (*v1.RefreshResponse, error) {
+	shown, ok := token.ParseRefresh(req.GetRefreshToken())
+	if !ok {
+		return nil, s.refuse(errMalformed)
+	}
+	return rpc.AtLeader(ctx, s.cfg.Leader, req,
+		func(ctx context.Context, req *v1.RefreshRequest) (*v1.RefreshResponse, error) {
+			return s.refresh(ctx, req, shown)
+		})
+}
+
+// refresh proposes only for a genuine token that the caller may use: no other request can count as reuse.
+func (s *Service) refresh(ctx context.Context, req *v1.RefreshRequest, shown token.Refresh) (*v1.RefreshResponse, error) {
+	session, err := s.authenticate(ctx, shown, req.GetRefreshToken())
+	switch {
+	case errors.Is(err, errEnded):
+		return nil, s.awaitEnd(ctx, shown.User, logInAgain(err))
+	case errors.Is(err, errForged):
+		return nil, s.refuse(err)
+	case err != nil:
+		return nil, err
+	}
+	defer session.secret.Wipe()
+	if req.Audience != nil && !session.grant.For(req.GetAudience()) {
+		return nil, s.refuse(errAudience)
+	}
+	if err := s.allowAudience(ctx, session.grant.Audience); err != nil {
+		return nil, err
+	}
+	return s.exchange(ctx, session, shown.Number)
+}
+
+func (s *Service) refuse(why error) error {
+	s.metrics.invalid.Inc()
+	return logInAgain(why)
+}
+
+// authenticate returns the session of a refresh token, errForged or errEnded. A state that has reached the secret's
+// revision and lacks the secret proves the end, however old it is: secrets never come back.
+func (s *Service) authenticate(ctx context.Context, shown token.Refresh, raw string) (*openSession, error) {
+	id, _ := fsm.ParseKeyID(shown.SecretID) // its form was checked
+	session, err := lookUp(ctx, s, func(from reading) (*openSession, error) {
+		state, ok := from.view.RefreshState(shown.User, shown.Session)
+		switch {
+		case ok && state.Secret == id:
+			return s.open(shown.User, shown.Session, state)
+		case !from.view.Founded():
+			return nil, fault.ErrNotFounded
+		case id.Revision > from.view.Revision() && !from.final:
+			return nil, errAhead
+		}
+		return nil, errEnded
+	})
+	if err == nil && !shown.Genuine(raw, session.secret) {
+		session.secret.Wipe()
+		return nil, errForged
+	}
+	return session, err
+}
+
+// exchange has the state judge the number of a genuine token.
+func (s *Service) exchange(ctx context.Context, session *openSession, number uint64) (*v1.RefreshResponse, error) {
+	op := fsm.Refresh{
+		User: session.user, Session: session.id, Secret: session.state.Secret, Number: number, TokenID: token.NewID(),
+	}
+	res, err := s.record(ctx, op.User, op.Session, func(key *fsm.Candidate) (fsm.Op, error) {
+		op.Candidate = key
+		return op, ctx.Err() // a late request can look like reuse
+	})
+	if errors.Is(err, &fsm.Refusal{Code: fsm.CodeSessionEnded}) {
+		return nil, s.awaitEnd(ctx, op.User, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.metrics.outcome(res.Grant).Inc()
+	if !res.Grant.Reused {
+		return s.signGrant(session, op.TokenID, res)
+	}
+	if s.cfg.Logger != nil {
+		s.cfg.Logger.WarnContext(ctx, "a refresh token was reused, and its session was ended",
+			"user", op.User, "session", op.Session)
+	}
+	if _, err := s.cfg.Settler.Settle(ctx, res, op.User); err != nil {
+		return nil, err
+	}
+	return nil, logInAgain(errReused)
+}
+
+// awaitEnd returns the refusal once nobody accepts tokens of the user's ended sessions: the request can be the retry of
+// one that found reuse and stopped waiting. It can also be forged, so it proposes no command, and takes no capacity
+// from revocations.
+func (s *Service) awaitEnd(ctx context.Context, user string, refusal error) error {
+	view := s.view()
+	if err := s.cfg.Reading(); err != nil {
+		return err
+	}
+	if view.Format() < fsm.RequiredFormat(fsm.Refresh{}) {
+		return fault.ErrFormat
+	}
+	select {
+	case s.ended <- struct{}{}:
+		defer func() { <-s.ended }()
+	default:
+		return fmt.Errorf("%w: %d refresh tokens of ended sessions are waiting", fault.ErrOverloaded, cap(s.ended))
+	}
+	applied := fsm.Result{Position: view.Position(), Verifiers: view.Verifiers()}
+	if _, err := s.cfg.Settler.Settle(ctx, applied, user); err != nil {
+		return err
+	}
+	s.metrics.ended.Inc()
+	return refusal
+}
+
+// signGrant signs the tokens of a committed login or refresh, with the claims that the session had at the commit.
+func (s *Service) signGrant(session *openSession, tokenID string, res fsm.Result) (_ *v1.RefreshResponse, err error) {
+	state, grant := res.Grant.State, session.grant
+	if !bytes.Equal(state.Claims, session.state.Claims) {
+		if grant, err = token.OpenGrant(state.Claims, session.secret); err != nil {
+			return nil, err
+		}
+	}
+	signed, err := s.sign(token.Spec{
+		Subject: session.user, Session: session.id, Audience: grant.Audience, Claims: grant.Claims,
+		ID: token.BindID(tokenID, session.secret),
+	}, res)
+	if err != nil {
+		return nil, err
+	}
+	response := &v1.RefreshResponse{
+		Token: signed, KeyId: res.Key.ID.String(), User: session.user, Session: session.id,
+		IssuedAt: timestamppb.New(res.IssuedAt), ExpiresAt: timestamppb.New(res.ExpiresAt),
+		SessionExpiresAt: timestamppb.New(time.Unix(state.Expires, 0)),
+	}
+	if number := res.Grant.Offer; number != 0 {
+		offer := token.Refresh{User: session.user, Session: session.id, SecretID: state.Secret.String(), Number: number}
+		response.RefreshToken = new(offer.Sign(session.secret))
+	}
+	return response, nil
+}
