@@ -15,13 +15,9 @@ import (
 	"github.com/keyquorum/keyquorum/internal/secret"
 )
 
-const (
-	// MaxGrant limits the bytes of a grant's audiences, and of its claims as JSON, together. So no access token of a
-	// grant exceeds MaxLen.
-	MaxGrant = 2 << 10
-	// MaxSealedGrant is more than the length of any sealed grant.
-	MaxSealedGrant = 2200
-)
+// MaxGrant limits the bytes of a grant's audiences, and of its claims as JSON, together. So no access token of a
+// grant exceeds MaxLen.
+const MaxGrant = 2 << 10
 
 var errGrant = errors.New("token: the session's stored claims are damaged")
 

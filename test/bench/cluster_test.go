@@ -171,14 +171,26 @@ func h2c(b *testing.B) *http.Client {
 // the benchmark.
 func issueAll(b *testing.B, to keyquorumv1connect.TokenServiceClient, callers, n int, ask func(i int) *v1.IssueRequest) (raw []string, took []time.Duration, retries int) {
 	b.Helper()
-	raw, took = make([]string, n), make([]time.Duration, n)
+	raw = make([]string, n)
+	took, retries = callAll(b, callers, n, func(i int) error {
+		res, err := to.Issue(b.Context(), ask(i))
+		raw[i] = res.GetToken()
+		return err
+	})
+	return raw, took, retries
+}
+
+// callAll is issueAll for any call.
+func callAll(b *testing.B, callers, n int, call func(i int) error) (took []time.Duration, retries int) {
+	b.Helper()
+	took = make([]time.Duration, n)
 	var next, again atomic.Int64
 	var failed atomic.Pointer[error]
-	issue := func(i int) {
+	one := func(i int) {
 		start := time.Now()
 		defer func() { took[i] = time.Since(start) }()
 		within(b.Context(), timeout, func() bool {
-			res, err := to.Issue(b.Context(), ask(i))
+			err := call(i)
 			if connect.CodeOf(err) == connect.CodeUnavailable && time.Since(start) < timeout/2 {
 				again.Add(1)
 				return false
@@ -186,7 +198,6 @@ func issueAll(b *testing.B, to keyquorumv1connect.TokenServiceClient, callers, n
 			if err != nil {
 				failed.Store(&err)
 			}
-			raw[i] = res.GetToken()
 			return true
 		})
 	}
@@ -194,7 +205,7 @@ func issueAll(b *testing.B, to keyquorumv1connect.TokenServiceClient, callers, n
 	for range min(callers, n) {
 		all.Go(func() {
 			for i := int(next.Add(1)) - 1; i < n && failed.Load() == nil; i = int(next.Add(1)) - 1 {
-				issue(i)
+				one(i)
 			}
 		})
 	}
@@ -202,7 +213,7 @@ func issueAll(b *testing.B, to keyquorumv1connect.TokenServiceClient, callers, n
 	if err := failed.Load(); err != nil {
 		b.Fatal(*err)
 	}
-	return raw, took, int(again.Load())
+	return took, int(again.Load())
 }
 
 func request(subject string, ttl time.Duration) *v1.IssueRequest {
