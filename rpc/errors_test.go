@@ -46,6 +46,7 @@ var mapping = []struct {
 	{name: "ErrDiskSpace", err: fault.ErrDiskSpace, code: connect.CodeUnavailable},
 	{name: "ErrAudit", err: fault.ErrAudit, code: connect.CodeUnavailable},
 	{name: "ErrShuttingDown", err: fault.ErrShuttingDown, code: connect.CodeUnavailable},
+	{name: "ErrLoginRequired", err: fault.ErrLoginRequired, code: connect.CodeAborted},
 	{name: "ErrFormat", err: fault.ErrFormat, code: connect.CodeFailedPrecondition},
 	{name: "ErrHalted", err: fault.ErrHalted, code: connect.CodeUnavailable},
 	{name: "ErrDiverged", err: fault.ErrDiverged, code: connect.CodeUnavailable},
@@ -84,6 +85,22 @@ var mapping = []struct {
 	{name: "CodeMasterKeyInUse", err: &fsm.Refusal{Code: fsm.CodeMasterKeyInUse, Field: "masterKey", Message: "still seals 3"}, code: connect.CodeInvalidArgument, message: "masterKey: still seals 3", field: "masterKey"},
 	{name: "CodeMasterKeyUsed", err: &fsm.Refusal{Code: fsm.CodeMasterKeyUsed, Message: "was in use"}, code: connect.CodeAborted},
 	{name: "CodeMasterKeyLacking", err: &fsm.Refusal{Code: fsm.CodeMasterKeyLacking, Message: "n2 lacks it"}, code: connect.CodeUnavailable},
+	{
+		name: "CodeRefreshOnly", err: &fsm.Refusal{Code: fsm.CodeRefreshOnly, Message: "no"},
+		code: connect.CodeFailedPrecondition,
+	},
+	{
+		name: "CodeSessionBegun", err: &fsm.Refusal{Code: fsm.CodeSessionBegun, Message: "no"},
+		code: connect.CodeUnavailable,
+	},
+	{
+		name: "CodeAdoption", err: &fsm.Refusal{Code: fsm.CodeAdoption, Message: "no"},
+		code: connect.CodeFailedPrecondition,
+	},
+	{
+		name: "CodeCallerLimit", err: &fsm.Refusal{Code: fsm.CodeCallerLimit, Message: "no"},
+		code: connect.CodePermissionDenied,
+	},
 	{name: "CodeFormat", err: &fsm.Refusal{Code: fsm.CodeFormat, Message: "n2"}, code: connect.CodeFailedPrecondition},
 	{name: "deadline", err: context.DeadlineExceeded, code: connect.CodeDeadlineExceeded, message: "the request took longer than its timeout"},
 	{name: "canceled", err: context.Canceled, code: connect.CodeCanceled, message: "the caller canceled the request"},

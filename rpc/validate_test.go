@@ -85,7 +85,7 @@ func TestBadRequestsNameTheirFieldAndChangeNothing(t *testing.T) {
 		{update, `{"settings":{"forgetAfter":"-1s"}}`, "settings.forgetAfter"},
 		{initialize, `{"settings":{"forgetAfter":"-1s"}}`, "settings.forgetAfter"},
 		{update, `{"settings":{"maxSession":0}}`, "settings.maxSession"},
-		{update, `{"settings":{"sessionsPerUser":0}}`, "settings.sessionsPerUser"},
+		{initialize, `{"settings":{"sessionsPerUser":0}}`, "settings.sessionsPerUser"},
 		{update, `{"settings":{"adoptUntil":"0001-01-01T00:00:00Z"}}`, "settings.adoptUntil"},
 		{update, `{"settings":{"adoptUntil":"soon"}}`, "settings.adoptUntil"},
 		{issue, `{"user":"ada","label":"a\nb"}`, "label"},

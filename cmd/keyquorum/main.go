@@ -25,7 +25,7 @@ type commands struct {
 
 	Sessions  sessionsCommand  `cmd:"" group:"Sessions" example:"sessions ada" help:"Show the sessions of a user, or of all users."`
 	Refresh   refreshCommand   `cmd:"" group:"Sessions" example:"refresh < tokens" help:"Exchange a refresh token for an access token. If there is a second line, it replaces the refresh token. The input can be the whole output of \"issue --refresh\". A refresh token that was replaced earlier ends its session."`
-	SetClaims setClaimsCommand `cmd:"" group:"Sessions" example:"set-claims ada --claims @claims.json" help:"Replace a user's claims without a logout. It changes sessions with a refresh token. When it returns, no node accepts their old access tokens."`
+	SetClaims setClaimsCommand `cmd:"" name:"set-claims" group:"Sessions" example:"set-claims ada --claims @claims.json" help:"Replace a user's claims without a logout. It changes sessions with a refresh token. When it returns, no node accepts their old access tokens."`
 	Rotate    rotateCommand    `cmd:"" group:"Sessions" example:"rotate ada --session phone" help:"Replace a session's key before its time. Tokens of the old key stay valid until they expire, unless the cluster's mode is strict. The cluster rotates keys by itself when tokens expire. If a token was stolen, use revoke."`
 
 	Gateway  gatewayCommand  `cmd:"" group:"Cluster" example:"gateway --audience shop --cookie-name session" help:"Answer a proxy that asks whether a request has a valid token. It runs beside nginx, Caddy, HAProxy, Traefik or Envoy, or an application that is not written in Go, and answers from its own memory. docs/GATEWAYS.md has their configurations."`

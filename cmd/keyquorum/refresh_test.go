@@ -69,6 +69,7 @@ func TestUnclearRequestsAboutSessionsAreNotSent(t *testing.T) {
 		"revoke ada --except a --session b":                  "leave out --session",
 		"revoke --everybody --except a":                      "name USER",
 		"revoke ada --stdin":                                 "leave out USER",
+		"audit --kind refresh-reused":                        "--kind SESSION_ENDED",
 		"revoke --stdin":                                     "whole access token",
 		"set-claims ada":                                     "--claims",
 		"set-claims ada --claims {} --session=":              "must not be empty",

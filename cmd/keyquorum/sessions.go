@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -13,23 +14,9 @@ type sessionsCommand struct {
 }
 
 func (c *sessionsCommand) Run(ctx context.Context, s *cli.Session) error {
-	header := []string{"USER", "SESSION", "STARTED", "RENEWED", "EXPIRES", "REFRESH-BY", "LABEL"}
+	var table sessionTable
 	show := func(sessions []*v1.Session, err error) error {
-		return cli.List(s, sessions, err, func(out *cli.Printer) {
-			var rows [][]string
-			for _, one := range sessions {
-				expires := cli.Stamp(one.GetExpiresAt())
-				if one.GetRefreshExpiresAt() != nil && one.GetKeyId() == "" {
-					expires = "dormant"
-				}
-				rows = append(rows, []string{
-					one.GetUser(), one.GetSession(), cli.Stamp(one.GetStartedAt()), cli.Stamp(one.GetRenewedAt()),
-					expires, cli.Stamp(one.GetRefreshExpiresAt()), one.GetLabel(),
-				})
-			}
-			out.Table(header, rows)
-			header = nil
-		})
+		return cli.List(s, sessions, err, func(out *cli.Printer) { table.print(out, sessions) })
 	}
 	if c.User != "" {
 		res, err := c.Client.Sessions(ctx, &v1.SessionsRequest{User: c.User})
@@ -43,4 +30,33 @@ func (c *sessionsCommand) Run(ctx context.Context, s *cli.Session) error {
 			return err
 		}
 	}
+}
+
+// sessionTable prints pages of sessions. Its last two columns begin with the first page that needs them.
+type sessionTable struct{ columns int }
+
+func (t *sessionTable) print(out *cli.Printer, sessions []*v1.Session) {
+	header := []string{"USER", "SESSION", "STARTED", "RENEWED", "EXPIRES"}
+	if slices.ContainsFunc(sessions, func(s *v1.Session) bool {
+		return s.GetRefreshExpiresAt() != nil || s.GetLabel() != ""
+	}) {
+		header = append(header, "REFRESH-BY", "LABEL")
+	}
+	if len(header) <= t.columns {
+		header = nil
+	}
+	t.columns = max(t.columns, len(header))
+	var rows [][]string
+	for _, s := range sessions {
+		expires := cli.Stamp(s.GetExpiresAt())
+		if s.GetRefreshExpiresAt() != nil && s.GetKeyId() == "" {
+			expires = "dormant"
+		}
+		row := []string{
+			s.GetUser(), s.GetSession(), cli.Stamp(s.GetStartedAt()), cli.Stamp(s.GetRenewedAt()), expires,
+			cli.Stamp(s.GetRefreshExpiresAt()), s.GetLabel(),
+		}
+		rows = append(rows, row[:t.columns])
+	}
+	out.Table(header, rows)
 }

@@ -108,7 +108,8 @@ func parseSetting(f protoreflect.FieldDescriptor, text string) (protoreflect.Val
 
 // parseTimeSetting returns a duration, or the time of adopt-until.
 func parseTimeSetting(name protoreflect.Name, text string) (proto.Message, error) {
-	if name == "forget_after" && strings.EqualFold(text, "never") {
+	if name == "forget_after" && strings.EqualFold(text, "never") ||
+		name == "adopt_until" && strings.EqualFold(text, "now") {
 		text = "0s"
 	}
 	d, err := cli.ParseDuration(text)
@@ -180,9 +181,9 @@ leader-region=: The region that should have the leader. Empty: any.
 max-staleness=5s: How old a node's state can be for it to verify. Only init can set it.
 audit-issued=true: Whether there is an audit record for each issued token.
 leases=true: Whether services may verify tokens from their own memory.
-max-session=720h: The longest session with a refresh token.
+max-session=720h: The longest session with a refresh token. A change applies to new sessions.
 sessions-per-user=1000: One more ends the user's session that was not renewed for longest.
-adopt-until=: Until when legacy tokens can be adopted: a time, or a duration from now. Adoption opens only once.`
+adopt-until=: Until when legacy tokens can be adopted: a time, or a duration from now. now: end adoption, which cannot open again.`
 }
 
 func (c *settingsCommand) Run(ctx context.Context, s *cli.Session) (err error) {

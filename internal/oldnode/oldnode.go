@@ -35,7 +35,9 @@ func Refused(req proto.Message, err error) bool {
 		return false
 	}
 	if wire.Code() != connect.CodeInvalidArgument {
-		return wire.Code() == connect.CodeUnimplemented && !connect.IsWireError(err) // a plain 404
+		file := req.ProtoReflect().Descriptor().ParentFile()
+		return wire.Code() == connect.CodeUnimplemented &&
+			(file == v1.File_keyquorum_v1_login_proto || file == v1.File_keyquorum_v1_watch_proto)
 	}
 	field, reason, _ := strings.Cut(wire.Message(), ": ")
 	if create, ok := req.(*v1.CreateAPITokenRequest); ok && strings.HasPrefix(field, "roles[") {

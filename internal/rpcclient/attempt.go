@@ -102,7 +102,7 @@ func judge(ctx context.Context, k kind, n *node, took time.Duration, err *Error)
 	switch {
 	case err == nil:
 		return healthy
-	case err.Node == "" || errors.Is(ctx.Err(), context.Canceled):
+	case err.Node == "" || err.tooOld || errors.Is(ctx.Err(), context.Canceled):
 		return unclear
 	case errors.Is(err, errOtherCluster):
 		return otherCluster

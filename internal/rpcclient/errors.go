@@ -101,6 +101,8 @@ type Error struct {
 	reason v1.Unavailable_Reason
 	// unsent means that no node got the request.
 	unsent bool
+	// tooOld means that the node lacks a feature. It can still serve other requests.
+	tooOld bool
 }
 
 // Kind returns the kind of the error, such as ErrUnavailable.
@@ -142,8 +144,8 @@ func explain(op string, n *node, req proto.Message, err error) *Error {
 			e.addDetail(d)
 		}
 	}
-	if e.RequestID != "" && oldnode.Refused(req, err) {
-		e.Message = `this node is too old for this feature: update all nodes, then run "keyquorum upgrade"`
+	if e.tooOld = oldnode.Refused(req, err); e.tooOld {
+		e.Message = `this feature is unknown at this address: update all nodes, then run "keyquorum upgrade"`
 		if e.kind == ErrInvalidArgument {
 			e.kind = ErrFailedPrecondition
 		}

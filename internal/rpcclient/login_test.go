@@ -79,3 +79,25 @@ func TestALateRefreshIsGivenUpWhateverTheCallerAllows(t *testing.T) {
 		}
 	})
 }
+
+func TestAnOlderNodeKeepsVerifyingAfterItRefusedRefreshes(t *testing.T) {
+	withNodes(t, 2, func(t *testing.T, f *testCluster) {
+		respondAfter(f, "Refresh", 0, func(*v1.RefreshRequest) *v1.RefreshResponse {
+			return &v1.RefreshResponse{Token: "t"}
+		})
+		old, respond := f.nodes[0], f.intercept
+		f.intercept = func(w http.ResponseWriter, r *http.Request) bool { return r.Host != old.address() && respond(w, r) }
+		c := f.client(rpcclient.WithoutDiscovery())
+		for range 20 {
+			if _, err := c.Refresh(t.Context(), &v1.RefreshRequest{RefreshToken: "r"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for range 20 {
+			verify(t, c)
+		}
+		if old.verifyCount() == 0 {
+			t.Error("the older node was ejected")
+		}
+	})
+}
