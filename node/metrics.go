@@ -86,7 +86,7 @@ func (n *Node) watchMetrics() {
 		{"keyquorum_sessions_dormant", "Sessions that can refresh and have no signing key.", func() float64 {
 			return float64(n.fsm.View().DormantCount())
 		}},
-		{"keyquorum_keys", "Keys of all sessions.", func() float64 { return float64(n.fsm.View().KeyCount()) }},
+		{"keyquorum_keys", "Keys and refresh secrets of all sessions.", func() float64 { return float64(n.fsm.View().KeyCount()) }},
 		{"keyquorum_revision", "Revision of the state.", func() float64 { return float64(n.fsm.View().Revision()) }},
 		{"keyquorum_lease_callers", "Callers that verify tokens from their own memory because this node lets them.", func() float64 { return float64(n.leases.Callers()) }},
 		{"keyquorum_lease_holders_pending", "Lease holders that have yet to acknowledge an ended key.", n.pendingHolders},

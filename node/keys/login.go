@@ -92,6 +92,9 @@ func (s *Service) begin(ctx context.Context, op fsm.Login, grant token.Grant) (*
 	if err != nil {
 		return nil, err
 	}
+	if res.Grant.Binds && res.Ended > 0 {
+		res.Ended-- // the session that was replaced
+	}
 	s.cfg.Surplus(res.Ended)
 	session, err := s.open(op.User, op.Session, res.Grant.State) // a repeat keeps the stored secret and claims
 	if err != nil {

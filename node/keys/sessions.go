@@ -217,7 +217,9 @@ func messages(view *fsm.View, sessions []*fsm.Session) []*v1.Session {
 		all[i] = &v1.Session{
 			User: s.User(), Session: s.ID(), KeyId: s.Active.ID.String(),
 			StartedAt: timestamppb.New(time.UnixMilli(s.Started)), RenewedAt: timestamppb.New(time.UnixMilli(s.Renewed)),
-			ExpiresAt: timestamppb.New(time.UnixMilli(s.LastExpiry)),
+		}
+		if !s.Dormant() {
+			all[i].ExpiresAt = timestamppb.New(time.UnixMilli(s.LastExpiry))
 		}
 		if s.Old != nil {
 			all[i].OldKeyId = s.Old.ID.String()

@@ -1,0 +1,133 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/keyquorum/keyquorum/internal/fault"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/test/cluster"
+)
+
+// The first call gives up while a follower is cut off. Its retry changes nothing, and must still wait for the follower.
+func TestLoginRetriesWaitAsRevokeDoes(t *testing.T) {
+	for name, end := range map[string]func(ctx context.Context, at *cluster.Member, copied *handset) error{
+		"reuse": func(ctx context.Context, at *cluster.Member, copied *handset) error { return copied.try(ctx, at) },
+		"replacement": func(ctx context.Context, at *cluster.Member, _ *handset) error {
+			_, err := at.Node().Services.Logins.Login(ctx, &v1.LoginRequest{User: "ada", Session: "phone", RequestId: "r"})
+			return err
+		},
+		"claims": func(ctx context.Context, at *cluster.Member, _ *handset) error {
+			_, err := setRole(ctx, at, "", "guest")
+			return err
+		},
+		"others": func(ctx context.Context, at *cluster.Member, _ *handset) error {
+			_, err := at.Node().Services.Logins.RevokeOthers(ctx, &v1.RevokeOthersRequest{User: "ada", KeepSession: new("")})
+			return err
+		},
+		"logout": func(ctx context.Context, at *cluster.Member, copied *handset) error {
+			_, err := at.Node().Services.Tokens.Revoke(ctx, &v1.RevokeRequest{Token: &copied.refresh})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			in(t, func(t *testing.T) {
+				c := cluster.New(t, 1, cluster.Options{}) // minutes pass faster with one node
+				phone := newHandset(t, c.Leader(), &v1.LoginRequest{Session: "phone"})
+				copied := phone.outrunCopy(c.Leader())
+				c.Add()
+				c.Add()
+				c.AwaitSettled()
+				leader, cut := c.Leader(), c.Follower()
+				c.Partition(cut)
+				hasty, cancel := context.WithTimeout(cluster.As(t.Context()), 100*time.Millisecond)
+				defer cancel()
+				err := end(hasty, leader, copied)
+				if !errors.Is(err, fault.ErrOutcomeUnknown) || cut.MustVerify(t, phone.access) != valid {
+					t.Fatalf("the first call did not wait for a follower that accepts the token: %v", err)
+				}
+				if err := end(cluster.As(t.Context()), leader, copied); err != nil && !mustLogIn(err) {
+					t.Fatal(err)
+				}
+				if res, _ := cut.Verify(t.Context(), phone.access); res.GetValid() {
+					t.Error("the follower accepts the token after the retry")
+				}
+			})
+		})
+	}
+}
+
+// Each second call reads the leader's state while the first is on its way to the followers.
+func TestLoginCallsThatOverlap(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c := cluster.New(t, 3, cluster.Options{})
+		slowLinks(c, 10*time.Millisecond)
+		m := c.Leader()
+		overlap := func(first, second func()) {
+			var both sync.WaitGroup
+			defer both.Wait()
+			both.Go(first)
+			time.Sleep(time.Millisecond)
+			second()
+		}
+		change := func(role string) func() {
+			return func() {
+				if res, err := setRole(cluster.As(t.Context()), m, "", role); res.GetSessions() != 1 {
+					t.Errorf("changing to %s: %v, %v", role, res, err)
+				}
+			}
+		}
+		var phone *handset
+		overlap(func() { phone = newHandset(t, m, &v1.LoginRequest{Claims: roleClaim("admin")}) }, change("editor"))
+		overlap(change("guest"), func() { phone.mustRefresh(m) })
+		if got := phone.role(m, ""); got != "guest" {
+			t.Errorf("a refresh after the change has the role %q", got)
+		}
+		overlap(change("nobody"), func() { logOut(t, c, &v1.RevokeRequest{Token: &phone.access}) })
+		phone.wantRefused(m, "has ended")
+	})
+}
+
+func TestLoginWaitsForDiskSpace(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c, use := onVolumes(t)
+		phone, ctx := newHandset(t, c.Leader(), &v1.LoginRequest{}), cluster.As(t.Context())
+		use(950, c.Members()...)
+		_, login := c.Leader().Node().Services.Logins.Login(ctx, &v1.LoginRequest{User: "bob"})
+		refresh := phone.try(ctx, c.Leader())
+		if !errors.Is(login, fault.ErrDiskSpace) || !errors.Is(refresh, fault.ErrDiskSpace) {
+			t.Errorf("a login: %v; a refresh: %v", login, refresh)
+		}
+		if _, err := setRole(ctx, c.Leader(), "", "guest"); err != nil {
+			t.Errorf("a demotion must use the reserve: %v", err)
+		}
+		use(0, c.Members()...)
+		phone.mustRefresh(c.Leader())
+	})
+}
+
+func TestLoginOutlastsItsMasterKey(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c := cluster.New(t, 1, cluster.Options{})
+		m := c.Leader()
+		phone := newHandset(t, m, &v1.LoginRequest{})
+		if _, err := setRole(cluster.As(t.Context()), m, "", "guest"); err != nil { // leaves it dormant
+			t.Fatal(err)
+		}
+		next, before, added := rotated(t, c.Keyring)
+		giveAll(c, next)
+		awaitPrimary(c, added)
+		awaitRewrapped(c)
+		if err := retire(t, c, before); err != nil {
+			t.Fatal(err)
+		}
+		giveAll(c, next.WithoutKey(before))
+		c.Await("the old master key to go", func() bool { return !m.Node().HoldsMasterKey(before) })
+		if phone.mustRefresh(m); phone.role(m, "") != "guest" {
+			t.Error("the claims are lost")
+		}
+	})
+}
