@@ -40,7 +40,7 @@ type LoginRequest struct {
 	// caller's API token.
 	Max *durationpb.Duration `protobuf:"bytes,9,opt,name=max,proto3" json:"max,omitempty"`
 	// Random text of up to 256 bytes that is the same in all attempts of one login, so that a delayed attempt cannot
-	// replace the session.
+	// replace the session. A request with another audience or other claims is another login.
 	RequestId     string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -147,7 +147,8 @@ type LoginResponse struct {
 	IssuedAt  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"`
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	Warnings  []string               `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// A secret of the user's device. It has only characters that are safe in cookies and URLs.
+	// A secret of the user's device. It has only characters that are safe in cookies and URLs. It is empty if this
+	// repeats a login whose session has refreshed since.
 	RefreshToken string `protobuf:"bytes,6,opt,name=refresh_token,json=refreshToken,proto3" json:"refresh_token,omitempty"`
 	// The session's absolute limit.
 	SessionExpiresAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=session_expires_at,json=sessionExpiresAt,proto3" json:"session_expires_at,omitempty"`
@@ -667,7 +668,7 @@ func (x *SetClaimsResponse) GetFinality() *Finality {
 type AdoptRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	User  string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
-	// The SHA-256 hash of the legacy token's signed part. The session's id is derived from it.
+	// The SHA-256 hash of the legacy token's signed part. The session's id is derived from it and the audience.
 	LegacyHash []byte `protobuf:"bytes,2,opt,name=legacy_hash,json=legacyHash,proto3" json:"legacy_hash,omitempty"`
 	// As in LoginRequest.
 	Ttl      *durationpb.Duration `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`

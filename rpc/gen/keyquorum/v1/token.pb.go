@@ -748,7 +748,8 @@ type RevokeRequest struct {
 	Unnamed bool `protobuf:"varint,4,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
 	// The session of this token ends, also if it is the unnamed one. Nothing ends if the token's key is no longer one of the session's,
 	// or if the signature is wrong. The token may have expired. "Bearer ", quotes and white space around it are
-	// ignored.
+	// ignored. A session that can refresh is ended by any of its access and refresh tokens, also if the key is gone.
+	// While legacy tokens can be adopted, text that is neither kind of token is an error.
 	Token         *string `protobuf:"bytes,3,opt,name=token,proto3,oneof" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -963,7 +964,7 @@ type Session struct {
 	User  string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	// Empty for the unnamed session.
 	Session string `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
-	// When it began, when its newest token was issued, and when its last token expires.
+	// When it began, when its newest token was issued, and when its last token expires (absent if it is dormant).
 	StartedAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
 	RenewedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=renewed_at,json=renewedAt,proto3" json:"renewed_at,omitempty"`
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`

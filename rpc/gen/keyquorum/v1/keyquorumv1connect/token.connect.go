@@ -63,8 +63,8 @@ type TokenServiceClient interface {
 	// It takes a round trip if all nodes answer. For a node that does not, it waits until that node refuses by itself, a quarter
 	// longer than maxStaleness. It is no error if there is nothing to end.
 	Revoke(context.Context, *v1.RevokeRequest) (*v1.RevokeResponse, error)
-	// Sessions returns the sessions of a user that have valid tokens, at most 1000. It includes every change that was acknowledged before
-	// the call.
+	// Sessions returns the sessions of a user that have valid tokens or can refresh, at most 1000. It includes every
+	// change that was acknowledged before the call.
 	Sessions(context.Context, *v1.SessionsRequest) (*v1.SessionsResponse, error)
 }
 
@@ -186,8 +186,8 @@ type TokenServiceHandler interface {
 	// It takes a round trip if all nodes answer. For a node that does not, it waits until that node refuses by itself, a quarter
 	// longer than maxStaleness. It is no error if there is nothing to end.
 	Revoke(context.Context, *v1.RevokeRequest) (*v1.RevokeResponse, error)
-	// Sessions returns the sessions of a user that have valid tokens, at most 1000. It includes every change that was acknowledged before
-	// the call.
+	// Sessions returns the sessions of a user that have valid tokens or can refresh, at most 1000. It includes every
+	// change that was acknowledged before the call.
 	Sessions(context.Context, *v1.SessionsRequest) (*v1.SessionsResponse, error)
 }
 
