@@ -6,7 +6,7 @@
 // NewCluster starts several nodes. A test can stop and start them, to see how its service reacts. NewWith takes
 // the cluster's settings. For a unit test of a handler, client.FakeUser needs no cluster.
 //
-// The cluster uses the real time: a token is valid for at least a second.
+// The cluster uses the real time, until a test calls Advance.
 package clienttest
 
 import (
@@ -29,6 +29,7 @@ type Cluster struct {
 	t       testing.TB
 	keyring *seal.Keyring
 	members []*member
+	clock   *clock
 }
 
 // New starts a cluster of one node. The test's cleanup stops it.
@@ -54,13 +55,13 @@ func NewWith(t testing.TB, settings Settings) *Cluster {
 		t.Fatalf("clienttest: Settings.Nodes is %d: it must not be negative", settings.Nodes)
 	}
 	settings.Nodes = max(settings.Nodes, 1)
-	c := &Cluster{t: t}
+	c := &Cluster{t: t, clock: &clock{start: time.Now()}}
 	keyring, err := seal.NewKeyring()
 	c.must("make a keyring", err)
 	c.keyring = keyring
 	t.Cleanup(c.end)
 	for i := range settings.Nodes {
-		m := newMember(fmt.Sprintf("n%d", i+1))
+		m := newMember(fmt.Sprintf("n%d", i+1), c.clock)
 		c.members = append(c.members, m)
 		c.must("listen", m.listen())
 	}

@@ -1,6 +1,7 @@
 package clienttest_test
 
 import (
+	"errors"
 	"runtime"
 	"testing"
 	"time"
@@ -87,5 +88,21 @@ func TestAClusterHasItsSettings(t *testing.T) {
 	if s.GetMinTtl().AsDuration() != time.Minute || s.GetDefaultTtl().AsDuration() != 48*time.Hour ||
 		s.GetMode().String() != "STRICT" || s.GetLeases() || s.GetMaxStaleness().AsDuration() != 3*time.Second {
 		t.Errorf("%v, %v", s, err)
+	}
+}
+
+func TestAdvanceExpiresTokens(t *testing.T) {
+	t.Parallel()
+	cluster := clienttest.NewWith(t, clienttest.Settings{Nodes: 3, NoLeases: true})
+	kq := cluster.Client(client.Config{})
+	token, err := kq.Issue(t.Context(), "ada", nil, client.WithTTL(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []error{nil, client.ErrInvalidToken} {
+		cluster.Advance(40 * time.Minute)
+		if _, err := kq.Verify(t.Context(), token.Reveal()); !errors.Is(err, want) {
+			t.Errorf("%v; want %v", err, want)
+		}
 	}
 }

@@ -27,6 +27,7 @@ type member struct {
 	rpc, raft string
 	logs      *raft.InmemStore
 	snapshots *raftstore.Memory
+	clock     *clock
 	// rpcListener and raftListener are for the next start.
 	rpcListener, raftListener net.Listener
 
@@ -35,9 +36,9 @@ type member struct {
 	done chan error
 }
 
-func newMember(name string) *member {
+func newMember(name string, clock *clock) *member {
 	return &member{
-		name: name, id: uuid.NewString(), logs: raft.NewInmemStore(), snapshots: raftstore.NewMemory(),
+		name: name, id: uuid.NewString(), logs: raft.NewInmemStore(), snapshots: raftstore.NewMemory(), clock: clock,
 	}
 }
 
@@ -79,7 +80,7 @@ func (m *member) start(keyring *seal.Keyring) error {
 		Settings: node.Settings{Name: m.name}, ID: m.id, Version: version,
 		RPCListener: m.rpcListener, RPCAddress: m.rpc, RaftListener: m.raftListener, RaftAddress: m.raft,
 		Logs: m.logs, Stable: m.logs, Snapshots: m.snapshots,
-		Keyring: keyring, Timing: quick, Logger: slog.New(slog.DiscardHandler),
+		Keyring: keyring, Timing: quick, Wall: m.clock.wall, Mono: m.clock.mono, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		return err

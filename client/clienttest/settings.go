@@ -22,6 +22,12 @@ type Settings struct {
 	NoLeases bool
 	// MaxStaleness is how long a node that has lost contact with the majority still verifies tokens.
 	MaxStaleness time.Duration
+	// MaxSession is the longest session with a refresh token.
+	MaxSession time.Duration
+	// SessionsPerUser is how many sessions a user can have.
+	SessionsPerUser int
+	// AdoptUntil is until when legacy tokens can be adopted; by default they cannot.
+	AdoptUntil time.Time
 }
 
 func (s *Settings) state() fsm.Settings {
@@ -32,6 +38,7 @@ func (s *Settings) state() fsm.Settings {
 	all.DefaultTTL = cmp.Or(s.DefaultTTL, min(max(all.DefaultTTL, all.MinTTL), all.MaxTTL))
 	all.Issuer = cmp.Or(s.Issuer, all.Issuer)
 	all.MaxStaleness = cmp.Or(s.MaxStaleness, all.MaxStaleness)
+	all.MaxSession, all.SessionsPerUser, all.AdoptUntil = s.MaxSession, s.SessionsPerUser, s.AdoptUntil
 	all.Leases = !s.NoLeases
 	if s.Strict {
 		all.Mode = fsm.Strict
