@@ -107,9 +107,10 @@ func dropCopied(claims map[string]*structpb.Value, renews *Verified) error {
 
 // isFromToken reports whether claims has the complete set of registered claims, as a cluster writes it.
 func isFromToken(claims map[string]*structpb.Value) bool {
-	const tokenIDLen = 22
+	const tokenIDLen = 22 // twice that in a session that can refresh
+	idLen := len(claims["jti"].GetStringValue())
 	return claims["iss"] != nil && claims["sub"] != nil && claims["exp"] != nil && claims["iat"] != nil &&
-		proto.Equal(claims["iat"], claims["nbf"]) && len(claims["jti"].GetStringValue()) == tokenIDLen
+		proto.Equal(claims["iat"], claims["nbf"]) && (idLen == tokenIDLen || idLen == 2*tokenIDLen)
 }
 
 // sameClaim reports whether a value is a token's claim, decoded and encoded again. original is nil if it has none.

@@ -55,7 +55,7 @@ func (w *cookieWriter) finalize() {
 			c.deleteLegacyCookie(w.next)
 		}
 		w.timer = time.AfterFunc(left, w.flushInTime)
-	case !e.adopted: // without a refresh cookie, the legacy cookie must stay, and it can have the same name
+	case !e.adopted || c.cfg.LegacyCookie.Name != c.cfg.CookieName: // the legacy cookie is still needed
 		http.SetCookie(w.next, c.Cookie(e.token))
 	}
 }

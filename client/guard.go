@@ -18,9 +18,10 @@ import (
 // A request with several tokens passes if at least one is valid and all valid ones belong to one user. A cookie with
 // an invalid token is deleted, unless a valid cookie has the same name. Cookies of other applications are ignored.
 //
-// Without a valid token or a Bearer token, it uses the refresh cookie. next then gets the new access cookie in the
-// request, and the response sets the new cookies with "Cache-Control: no-store", unless next sets one of them itself.
-// If next takes over 100 s for its headers, the browser keeps its refresh cookie. No failure deletes that cookie.
+// Without a valid token it uses the refresh cookie, unless the request has an access token as its Bearer token. next
+// then gets the new access cookie in the request. The response has "Cache-Control: no-store", and the new cookies
+// unless next sets one of them itself. If next takes over 100 s for its headers, the browser keeps its old refresh
+// cookie. No failure deletes that cookie.
 func (c *Client) Require(next http.Handler) http.Handler {
 	return c.guard(next, func(error) bool { return false })
 }
