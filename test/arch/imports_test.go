@@ -122,6 +122,7 @@ var layers = []layer{
 		[]string{"client"},
 		"it is what an application can write: it knows the client, and nothing of the server",
 	},
+	{"docs/adopting", []string{"client"}, "it is an application too"},
 	{"test", []string{"."}, ""},
 }
 
@@ -135,7 +136,7 @@ type vendor struct {
 var vendors = []vendor{
 	{
 		"github.com/golang-jwt/jwt/v5",
-		[]string{"internal/token"},
+		[]string{"internal/token", "docs/adopting"},
 		"what it lets through is dealt with in one place",
 	},
 	{
