@@ -142,8 +142,8 @@ func (c *Client) adopt(ctx context.Context, hash legacyHash, legacy *LegacyToken
 	if err != nil {
 		return nil, nil, explained("Adopt", err)
 	}
-	v, err := c.verifyAccess(ctx, res.GetToken()) // a service with another audience may have begun the session
-	if err != nil {
+	v := new(Verified)
+	if err := v.set(res.GetToken(), legacy.User, res); err != nil {
 		return nil, nil, err
 	}
 	return v, newRefreshable(res), nil

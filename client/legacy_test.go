@@ -67,7 +67,8 @@ func TestALegacyBearerTokenWorksUntilItsLogout(t *testing.T) {
 	expectPage(t, h, "Bad Request", "s="+valid, ada)
 	expectPage(t, h, "Unauthorized", "", "cron.ada.forged")
 	expectPage(t, h, "Unauthorized", "s="+ada) // no LegacyCookie
-	expectInvalid(t, ignore(cluster.Client(client.Config{Audience: "forum", Legacy: oldCheck{}}).Verify(ctx, ada)))
+	forum := cluster.Client(client.Config{Audience: "forum", Legacy: oldCheck{}}).Require(whoami)
+	expectPage(t, forum, "ada", "", ada)
 	adopted, err := other.Adopt(ctx, ada)
 	noError(t, err)
 	me := verifier(t, other)(other.Refresh(ctx, adopted.RevealRefresh()))
@@ -79,6 +80,8 @@ func TestALegacyBearerTokenWorksUntilItsLogout(t *testing.T) {
 	}
 	noError(t, other.Logout(ctx, me))
 	expectPage(t, h, "Unauthorized", "", ada)
+	noError(t, other.RevokeUser(ctx, "ada"))
+	expectPage(t, forum, "Unauthorized", "", ada)
 }
 
 func TestMistakesInAdoptionAreNoLogouts(t *testing.T) {

@@ -39,7 +39,8 @@ func TestALoginHasItsOptions(t *testing.T) {
 		t.Errorf("%+v, %+v", issued, me)
 	}
 	all, err := kq.Sessions(ctx, "ada")
-	if len(all) != 1 || all[0].Label != "Firefox" || all[0].RefreshExpiresAt.Sub(me.IssuedAt).Round(time.Minute) != time.Hour {
+	if len(all) != 1 || all[0].Label != "Firefox" ||
+		all[0].RefreshExpiresAt.Sub(me.IssuedAt).Round(time.Minute) != time.Hour {
 		t.Errorf("%+v, %v", all, err)
 	}
 	if c := kq.RefreshCookie(issued); (c.MaxAge+30)/60 != 48*60 || !c.HttpOnly || !c.Secure {
@@ -59,7 +60,8 @@ func TestBadRefreshInputIsRefused(t *testing.T) {
 	kq, ctx := clienttest.New(t).Client(client.Config{}), t.Context()
 	issued, plain := logIn(t, kq, "ada"), verifier(t, kq)(kq.Issue(ctx, "ada", nil))
 	good := issued.RevealRefresh()
-	for _, bad := range []string{"", issued.Reveal(), good[:len(good)-4], good + "\xff", good + strings.Repeat("A", 1<<20)} {
+	cut, oversized := good[:len(good)-4], good+strings.Repeat("A", 1<<20)
+	for _, bad := range []string{"", issued.Reveal(), cut, oversized, good + "\xff"} {
 		expectInvalid(t, ignore(kq.Refresh(ctx, bad)))
 	}
 	for field, err := range map[string]error{
@@ -73,7 +75,7 @@ func TestBadRefreshInputIsRefused(t *testing.T) {
 			t.Errorf("%s: %v", field, err)
 		}
 	}
-	if _, err := kq.Renew(ctx, verifier(t, kq)(kq.Refresh(ctx, good)), nil); client.HTTPStatus(err) != 500 {
+	if _, err := kq.Renew(ctx, verifier(t, kq)(kq.Refresh(ctx, good)), nil); client.HTTPStatus(err) != 400 {
 		t.Errorf("a renewal: %v", err)
 	}
 }

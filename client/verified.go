@@ -91,7 +91,7 @@ func (c *Client) askNodes(ctx context.Context, token string, v *Verified) (*Veri
 	case !res.GetValid():
 		return nil, invalid(res.GetReason())
 	}
-	if err := v.set(token, res); err != nil {
+	if err := v.set(token, res.GetUser(), res); err != nil {
 		return nil, c.log.record(ctx, err)
 	}
 	c.memory.keep(v.token.Reveal(), v, res.GetKept())
@@ -100,7 +100,6 @@ func (c *Client) askNodes(ctx context.Context, token string, v *Verified) (*Veri
 
 // description is a node's response about a valid token.
 type description interface {
-	GetUser() string
 	GetSession() string
 	GetKeyId() string
 	GetIssuedAt() *timestamppb.Timestamp
@@ -108,12 +107,12 @@ type description interface {
 }
 
 // set makes v the user of a valid token.
-func (v *Verified) set(token string, res description) error {
+func (v *Verified) set(token, user string, res description) error {
 	token = strings.Clone(token) // it can be a part of a long header
 	_, rest, _ := strings.Cut(token, ".")
 	payload, _, _ := strings.Cut(rest, ".")
 	*v = Verified{
-		User: res.GetUser(), Session: res.GetSession(), keyID: res.GetKeyId(),
+		User: user, Session: res.GetSession(), keyID: res.GetKeyId(),
 		IssuedAt: res.GetIssuedAt().AsTime(), ExpiresAt: res.GetExpiresAt().AsTime(),
 		token: secret.NewText(token), payload: secret.NewText(payload),
 	}
