@@ -24,6 +24,8 @@ type service struct {
 	host string
 	// asked counts the verifications that it has sent to nodes, and followed the questions for leases.
 	asked, followed atomic.Int32
+	// polled counts the calls of Alive.
+	polled atomic.Int32
 	// follows is the host that got the last verification.
 	follows atomic.Pointer[string]
 }
@@ -32,7 +34,7 @@ type roundTrip func(*http.Request) (*http.Response, error)
 
 func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-func newService(t *testing.T, c *cluster.Cluster, host string) *service {
+func newService(t *testing.T, c *cluster.Cluster, host string, changes ...func(*client.Config)) *service {
 	t.Helper()
 	s := &service{host: host}
 	transport := &http.Transport{DialContext: c.Net.Dialer(host)}
@@ -45,11 +47,17 @@ func newService(t *testing.T, c *cluster.Cluster, host string) *service {
 			if strings.HasSuffix(r.URL.Path, "/Follow") {
 				s.followed.Add(1)
 			}
+			if strings.HasSuffix(r.URL.Path, "/Alive") {
+				s.polled.Add(1)
+			}
 			return transport.RoundTrip(r)
 		})
 	}}
 	for _, m := range c.Members() {
 		cfg.Addrs = append(cfg.Addrs, "http://"+m.Host+":7400")
+	}
+	for _, change := range changes {
+		change(&cfg)
 	}
 	var err error
 	if s.Client, err = client.New(cfg); err != nil {

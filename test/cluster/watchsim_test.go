@@ -1,0 +1,133 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/keyquorum/keyquorum/client"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/test/cluster"
+)
+
+// watchWorld has streams that begin and end while faults, chosen by a seed, hit one node or one watcher at a time.
+type watchWorld struct {
+	*cluster.Cluster
+	t        *testing.T
+	random   *rand.Rand
+	app      *service
+	watchers []*service
+	streams  []*stream
+	users    int
+}
+
+// watchFault happens to a member or a watcher, and is over after about the given time.
+type watchFault struct {
+	name string
+	// keepsLeases is set if watches must still be cancelled before the logout returns.
+	keepsLeases bool
+	run         func(m *cluster.Member, watcher string, d time.Duration)
+}
+
+func (w *watchWorld) faults() []watchFault {
+	return []watchFault{
+		{"none", true, func(*cluster.Member, string, time.Duration) {}},
+		{"everything", true, func(*cluster.Member, string, time.Duration) {
+			if err := switchMode(w.t.Context(), w.Cluster); err != nil {
+				w.t.Error(err)
+			}
+		}},
+		{"new leader", true, func(m *cluster.Member, _ string, _ time.Duration) {
+			_, err := m.Node().Services.Cluster.TransferLeadership(cluster.As(w.t.Context()), &v1.TransferLeadershipRequest{})
+			if err != nil {
+				w.t.Error(err)
+			}
+		}},
+		{"restart", true, func(m *cluster.Member, _ string, d time.Duration) { w.Shutdown(m); time.Sleep(d); w.Restart(m) }},
+		{"crash", false, func(m *cluster.Member, _ string, d time.Duration) { w.Kill(m); time.Sleep(d); w.Restart(m) }},
+		{"partition", false, func(m *cluster.Member, _ string, d time.Duration) { w.Partition(m); time.Sleep(3 * d) }},
+		{"hung node", false, func(m *cluster.Member, _ string, d time.Duration) { w.Net.Freeze(m.Host); time.Sleep(3 * d) }},
+		{"hung watcher", false, func(_ *cluster.Member, host string, d time.Duration) { w.Net.Freeze(host); time.Sleep(d) }},
+	}
+}
+
+// After a logout Check fails, and the context is cancelled: before the logout returns, unless a lease was lost. No
+// other stream is ever cancelled.
+func TestWatchesUnderFaults(t *testing.T) {
+	for seed := range uint64(repeats(20)) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			in(t, func(t *testing.T) {
+				c := cluster.New(t, 3, cluster.Options{})
+				w := &watchWorld{Cluster: c, t: t, random: rand.New(rand.NewPCG(seed, 0)), app: newService(t, c, "app")}
+				w.watchers = []*service{newWatcher(t, c, "a"), newWatcher(t, c, "b"), newWatcher(t, c, "c", withoutCache)}
+				faults := w.faults()
+				for _, i := range w.random.Perm(2 * len(faults)) {
+					w.round(faults[i/2])
+				}
+			})
+		})
+	}
+}
+
+func (w *watchWorld) upTo(d time.Duration) time.Duration {
+	return time.Duration(w.random.Int64N(int64(d)))
+}
+
+func (w *watchWorld) round(fault watchFault) {
+	const streams, logouts = 18, 6
+	for ; len(w.streams) < streams; w.users++ {
+		options := [][]client.IssueOption{lasting(0), {client.WithTTL(time.Hour)}}[w.random.IntN(2)]
+		w.streams = append(w.streams, w.watchers[w.users%3].openStream(w.t, fmt.Sprint("user-", w.users), options...))
+	}
+	w.random.Shuffle(streams, func(i, j int) { w.streams[i], w.streams[j] = w.streams[j], w.streams[i] })
+	if s := w.streams[logouts]; s.token.RevealRefresh() != "" && time.Since(s.token.ExpiresAt) < 4*time.Minute {
+		s.refresh()
+	}
+	var ending sync.WaitGroup
+	for i, s := range w.streams[:logouts] {
+		after, claims := w.upTo(50*time.Millisecond<<i), w.random.IntN(3) == 0
+		ending.Go(func() { time.Sleep(after); w.end(s, claims, fault) })
+	}
+	time.Sleep(w.upTo(50 * time.Millisecond))
+	fault.run(w.Members()[w.random.IntN(3)], w.watchers[w.random.IntN(3)].host, w.upTo(4*time.Second))
+	w.Heal()
+	ending.Wait()
+	w.AwaitSettled()
+	time.Sleep(3 * time.Second)
+	w.Await("leases", func() bool {
+		return !slices.ContainsFunc(w.watchers, func(s *service) bool { return s.Stats().LeaseAge < 0 })
+	})
+	for _, s := range w.streams[:logouts] {
+		s.want(client.ErrInvalidToken, "after "+fault.name)
+	}
+	w.streams = w.streams[logouts:]
+	for _, s := range w.streams {
+		s.want(nil, "after "+fault.name)
+	}
+}
+
+// end ends a stream by a logout or by new claims, and checks it as soon as that has returned.
+func (w *watchWorld) end(s *stream, claims bool, fault watchFault) {
+	err := client.ErrUnavailable
+	for try := 0; try < 100 && errors.Is(err, client.ErrUnavailable); try++ {
+		if time.Sleep(time.Duration(try) * 10 * time.Millisecond); claims {
+			_, err = w.app.SetClaims(w.t.Context(), s.user, map[string]int{"level": 1}, client.RevokePlain())
+		} else {
+			err = w.app.RevokeUser(w.t.Context(), s.user)
+		}
+	}
+	if err != nil {
+		w.t.Errorf("%s: %v", fault.name, err)
+	}
+	if fault.keepsLeases && context.Cause(s.ctx) == nil {
+		w.t.Errorf("%s: the logout of %s has returned before %s cancelled its watch", fault.name, s.user, s.at.host)
+	}
+	if s.at.Check(s.ctx) == nil {
+		w.t.Errorf("%s: Check passes at %s after the logout of %s", fault.name, s.at.host, s.user)
+	}
+}
