@@ -44,6 +44,7 @@ func newClusterWith(b *testing.B, size int, settings *v1.Settings) *cluster {
 		b.Fatal(err)
 	}
 	c := &cluster{b: b, http: h2c(b)}
+	b.TempDir() // registers the removal of all folders, which must run after the members have ended
 	b.Cleanup(c.end)
 	for i := range size {
 		timing := timing.Timing{Stable: 200 * time.Millisecond} // to found the cluster quickly; the rest is the default
