@@ -15,6 +15,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/refusal"
 	"github.com/keyquorum/keyquorum/internal/seed"
 	"github.com/keyquorum/keyquorum/node/access"
@@ -325,6 +326,12 @@ func (n *Node) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	if fsm.Audited(cmd.Op) {
 		if err := n.trail.Failing(); err != nil {
 			return fsm.Result{}, err
+		}
+	}
+	// Only a current state may refuse for the format: a restarted or deposed leader can lack the upgrade.
+	if fsm.RequiredFormat(cmd.Op) > n.fsm.View().Format() {
+		if _, err := n.raft.Propose(ctx, fsm.Command{Origin: n.origin(), Op: fsm.Tick{}}); err != nil {
+			return fsm.Result{}, fmt.Errorf("%w that can confirm the cluster's format", fault.ErrNoLeader)
 		}
 	}
 	return n.raft.Propose(ctx, cmd)

@@ -252,7 +252,8 @@ func TestLoginByAdoption(t *testing.T) {
 func TestLoginNeedsTheUpgrade(t *testing.T) {
 	in(t, func(t *testing.T) {
 		foreign := newHandset(t, cluster.New(t, 1, cluster.Options{}).Leader(), &v1.LoginRequest{})
-		m, ctx := newMixedCluster(t, "n1", "n2", "n3").Leader(), cluster.As(t.Context())
+		c := newMixedCluster(t, "n1", "n2", "n3")
+		m, ctx := c.Leader(), cluster.As(t.Context())
 		services := m.Node().Services
 		_, login := services.Logins.Login(ctx, &v1.LoginRequest{User: "ada"})
 		_, others := services.Logins.RevokeOthers(ctx, &v1.RevokeOthersRequest{User: "ada", KeepSession: new("")})
@@ -262,6 +263,10 @@ func TestLoginNeedsTheUpgrade(t *testing.T) {
 			if !errors.Is(err, fault.ErrFormat) {
 				t.Errorf("call %d: %v", i, err)
 			}
+		}
+		c.Partition(m)
+		if _, err := setRole(ctx, m, "", "guest"); !errors.Is(err, fault.ErrNoLeader) {
+			t.Errorf("a leader that can have missed an upgrade: %v", err)
 		}
 	})
 }
