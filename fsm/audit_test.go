@@ -273,6 +273,7 @@ func TestEachChangeHasAnAuditRecord(t *testing.T) {
 	if e := k.entries[2]; e.Time != at(1).UnixMilli() || e.Position != 3 {
 		t.Errorf("wrong position or time: %+v", e)
 	}
+	r.apply(r.View().Time(), UpdateSettings{AdoptUntil: new(at(1e6))}, SetClaims{User: "ada"}, RevokeEverybody{})
 	recovered, err := Recover(lostCluster(t)) // the only change without a log entry
 	if err != nil {
 		t.Fatal(err)

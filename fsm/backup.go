@@ -11,7 +11,7 @@ func (v *View) WithoutSessions() *View {
 }
 
 // WithRevocationsOf returns v without the keys and API tokens that have ended in later, the result of applying more
-// entries to v. It takes nothing else from later, and leaves the audit chain as it is.
+// entries to v. It takes no key from later, and leaves the audit chain as it is.
 //
 // Comparing states covers every operation that ends a key: also a rotation in strict mode, a log-in that displaces a
 // session, and a log-out that names a key which v does not have yet.
@@ -36,7 +36,8 @@ func (v *View) WithRevocationsOf(later *View) *View {
 		}
 	}
 	// Adoption can have opened in later, with logouts that v knows nothing of.
-	if d.settings.AdoptUntil.IsZero() && !later.settings.AdoptUntil.IsZero() && d.Format() == later.Format() {
+	if d.settings.AdoptUntil.IsZero() && !later.settings.AdoptUntil.IsZero() {
+		d.format, d.members = later.format, later.members // format 1 has no such setting
 		d.settings.AdoptUntil, d.adoptionClosed = later.settings.AdoptUntil, true
 	}
 	tokens := slices.Clone(v.apiTokens)

@@ -60,6 +60,20 @@ func everyOp() []Op {
 		EndAhead{Sessions: []SessionName{{User: "ada", Session: "phone"}, {User: "bob"}}, Last: true},
 		Upgrade{Format: 2, Readers: []string{"n1", "n2"}},
 		FoundInFormat{Found: Found{ClusterID: "cluster", Settings: s, KeyringCheck: []byte("check")}, Format: 2},
+		Login{
+			User: "ada", Session: "phone", TTL: time.Minute, Idle: time.Hour, Max: 2 * time.Hour, Label: "Phone", Request: 9,
+			Secret: Candidate{Random: 5, Sealed: []byte("secret")}, Claims: []byte("claims"), Candidate: c, TokenID: "id",
+			LegacyExpires: at(5000),
+		},
+		Refresh{User: "ada", Session: "phone", Secret: id, Number: 3, Candidate: &c, TokenID: "id"},
+		RevokeOthers{User: "ada", Keep: "phone"},
+		SetClaims{User: "ada", Session: new("phone"), Seen: 99, Items: []SessionClaims{{"phone", []byte("c")}}, RevokePlain: true},
+		EndOverdue{Before: at(5), Sessions: []SessionName{{User: "ada", Session: "phone"}}},
+		Issue{User: "ada", Label: new("Desk")},
+		UpdateSettings{MaxSession: new(time.Hour), SessionsPerUser: new(5), AdoptUntil: new(at(5000))},
+		PutAPIToken{APIToken{
+			ID: "t2", Roles: []string{"refresher"}, Hash: make([]byte, hashLen), Limits: Limits{MaxSession: time.Hour},
+		}},
 	}
 }
 
@@ -166,7 +180,7 @@ func TestWhatIsEncodedCanBeDecoded(t *testing.T) {
 			Found{text.Draw(t, "cluster"), s, []byte(text.Draw(t, "check"))},
 			PutAPIToken{token},
 			RevokeAPIToken{text.Draw(t, "id"), true},
-			Issue{text.Draw(t, "user"), text.Draw(t, "session"), time.Duration(rapid.Int64().Draw(t, "ttl")), id, &c, text.Draw(t, "token")},
+			Issue{text.Draw(t, "user"), text.Draw(t, "session"), time.Duration(rapid.Int64().Draw(t, "ttl")), id, &c, text.Draw(t, "token"), nil},
 			Rotate{text.Draw(t, "user"), text.Draw(t, "session"), c},
 			Revoke{text.Draw(t, "user"), text.Draw(t, "session"), id, rapid.Bool().Draw(t, "unnamed")},
 			Expire{[]ExpireItem{{text.Draw(t, "user"), text.Draw(t, "session"), &c}}},

@@ -11,12 +11,15 @@ import (
 
 // FuzzDecodeEntry: any bytes are an entry or an error. An entry can be encoded again with the same length, and can be applied.
 func FuzzDecodeEntry(f *testing.F) {
-	for _, op := range everyOp() {
-		b, err := EncodeEntry(Entry{Time: at(1), Commands: commands([]Op{op})})
-		if err != nil {
-			f.Fatal(err)
+	r, _ := refreshHistory(f)
+	for _, op := range append(everyOp(), r.refreshOf("ada", "phone", 4), r.loginOf("ada", "phone")) {
+		for _, now := range []float64{1, 900} { // the time chooses the state
+			b, err := EncodeEntry(Entry{Time: at(now), Commands: commands([]Op{op})})
+			if err != nil {
+				f.Fatal(err)
+			}
+			f.Add(b)
 		}
-		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := DecodeEntry(b)
@@ -31,6 +34,9 @@ func FuzzDecodeEntry(f *testing.F) {
 			t.Fatalf("%+v\nbecame\n%+v (%v)", e, e2, err)
 		}
 		r := someState(t)
+		if e.Time.After(at(800)) {
+			r, _ = refreshHistory(t)
+		}
 		r.Apply(&raft.Log{Index: 1000, Type: raft.LogCommand, Data: b})
 		if r.Err() != nil {
 			t.Fatal(r.Err())
@@ -44,7 +50,8 @@ func FuzzDecodeEntry(f *testing.F) {
 
 // FuzzRestore: any records with a valid frame are a state or an error. A snapshot of the state has the same records again.
 func FuzzRestore(f *testing.F) {
-	for _, fsm := range []*FSM{New(Config{}), someState(f).FSM, newRig(f, strict).FSM} {
+	refreshing, _ := refreshHistory(f)
+	for _, fsm := range []*FSM{refreshing.FSM, New(Config{}), someState(f).FSM, newRig(f, strict).FSM} {
 		f.Add(recordsOf(f, snapshotOf(f, fsm)))
 	}
 	f.Add([]byte{})
@@ -66,6 +73,10 @@ func FuzzRestore(f *testing.F) {
 		}
 		v.Due(at(1e9), 10)
 		v.NextDue()
+		v.Overdue(at(1e9), 10)
+		if got := len(v.SessionsAfter("", "", len(b))); got != v.SessionCount() {
+			t.Fatalf("%d of %d sessions are listed", got, v.SessionCount())
+		}
 	})
 }
 

@@ -108,7 +108,8 @@ func (r *rig) refused(now time.Time, op Op, code Code) *Refusal {
 	if res.Revision != before.Revision() || after.Revision() != before.Revision() {
 		r.t.Fatalf("a refusal changed the revision from %d to %d", before.Revision(), after.Revision())
 	}
-	if !reflect.DeepEqual(before.SessionsAfter("", "", 1000), after.SessionsAfter("", "", 1000)) {
+	if !reflect.DeepEqual(before.SessionsAfter("", "", 1000), after.SessionsAfter("", "", 1000)) ||
+		before.sum != after.sum || before.markSum != after.markSum {
 		r.t.Fatalf("a refusal changed a session")
 	}
 	return refusal
