@@ -80,6 +80,7 @@ func (n *Node) startTasks(start func(what string, run func(context.Context) erro
 	start("audit", n.trail.Run)
 	start("audit retention", func(ctx context.Context) error { return n.trail.Expire(ctx, n.clock) })
 	start("disk space", n.space.Run)
+	start("overdue sessions", n.endOverdue)
 }
 
 // sayGoodbye lets revocations no longer wait for this node. It says nothing if the node ends because of an error, or if callers can still

@@ -22,6 +22,11 @@ type Ring interface {
 	Reseal(id uint32, subject string, random uint64, sealed []byte) ([]byte, error)
 }
 
+// secretRing is a Ring that also re-seals the secrets of sessions, as seal.Keyring does.
+type secretRing interface {
+	ResealSecret(id uint32, subject string, random uint64, sealed []byte) ([]byte, error)
+}
+
 const (
 	// rewrapInterval is the time between two checks, and rewrapBatch the maximum number of keys in one log entry.
 	rewrapInterval = time.Second
@@ -158,9 +163,10 @@ func (r *Rewrapper) rewrap(ctx context.Context) {
 	var after *fsm.Session
 	more := true
 	for more && ctx.Err() == nil && r.cfg.View().SealedElsewhere() > 0 {
-		keys, last := r.cfg.View().ToRewrap(after, 8*rewrapBatch)
+		view := r.cfg.View()
+		keys, last := view.ToRewrap(after, 8*rewrapBatch)
 		for batch := range slices.Chunk(keys, rewrapBatch) {
-			if !pass.batch(ctx, batch) {
+			if !pass.batch(ctx, view, batch) {
 				return
 			}
 		}
@@ -186,12 +192,12 @@ type pass struct {
 
 // batch re-seals some keys, and then pauses for as long as that took, so that at least half of the log's capacity is left for
 // other writes. It returns false to end the pass.
-func (p *pass) batch(ctx context.Context, keys []fsm.RewrapItem) bool {
+func (p *pass) batch(ctx context.Context, from *fsm.View, keys []fsm.RewrapItem) bool {
 	cfg := &p.rewrapper.cfg
 	primary := cfg.View().PrimaryMasterKey()
 	op := fsm.Rewrap{Items: make([]fsm.RewrapItem, 0, len(keys))}
 	for _, k := range keys {
-		sealed, err := cfg.Keyring.Reseal(primary, k.User, k.Key.Random, k.Sealed)
+		sealed, err := p.rewrapper.reseal(primary, from, k)
 		if err != nil {
 			if p.stuck++; p.stuck == 1 {
 				cfg.Logger.Error("a key cannot be re-sealed", "key", k.Key.String(), "error", err)
@@ -216,6 +222,15 @@ func (p *pass) batch(ctx context.Context, keys []fsm.RewrapItem) bool {
 	cfg.Rewrapped(res.Rewrapped)
 	pause(ctx, max(time.Millisecond, time.Since(begun)))
 	return ctx.Err() == nil
+}
+
+// reseal returns a key or a secret of the View, sealed under the master key with the id.
+func (r *Rewrapper) reseal(id uint32, from *fsm.View, k fsm.RewrapItem) ([]byte, error) {
+	state, _ := from.RefreshState(k.User, k.Session)
+	if ring, ok := r.cfg.Keyring.(secretRing); ok && state.Secret == k.Key {
+		return ring.ResealSecret(id, k.User, k.Key.Random, k.Sealed)
+	}
+	return r.cfg.Keyring.Reseal(id, k.User, k.Key.Random, k.Sealed)
 }
 
 func (r *Rewrapper) propose(ctx context.Context, op fsm.Op) error {

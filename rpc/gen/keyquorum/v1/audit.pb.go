@@ -33,8 +33,8 @@ type AuditRecord struct {
 	Position uint64 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`
 	// What happened: KEY_MADE, KEY_ROTATED, KEY_DELETED, SESSION_ENDED, REVOKED, EVERYBODY_REVOKED, TOKEN_ISSUED,
 	// CLUSTER_FOUNDED, SETTINGS_CHANGED, MEMBER_ADDED, MEMBER_CHANGED, MEMBER_REMOVED, API_TOKEN_MADE, API_TOKEN_REVOKED,
-	// API_TOKEN_FORGOTTEN, MASTER_KEY_USED, MASTER_KEY_RETIRED, KEY_REWRAPPED, TIME_SET, CLUSTER_UPGRADED.
-	// Later versions may have more.
+	// API_TOKEN_FORGOTTEN, MASTER_KEY_USED, MASTER_KEY_RETIRED, KEY_REWRAPPED, TIME_SET, CLUSTER_UPGRADED,
+	// CLUSTER_RECOVERED, CLAIMS_CHANGED, ADOPTION_CLOSED. Later versions may have more.
 	Kind string `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The user. In records about a member, its node id; in the record of the founding, the cluster's id.
 	Subject string `protobuf:"bytes,5,opt,name=subject,proto3" json:"subject,omitempty"`
@@ -45,7 +45,8 @@ type AuditRecord struct {
 	KeyId string `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	// The active key before a rotation.
 	PreviousKeyId string `protobuf:"bytes,7,opt,name=previous_key_id,json=previousKeyId,proto3" json:"previous_key_id,omitempty"`
-	// Why a key changed: EXPIRY, ON_DEMAND, TOO_MANY_SESSIONS or DATED_AHEAD.
+	// Why a key changed: EXPIRY, ON_DEMAND, TOO_MANY_SESSIONS, DATED_AHEAD, LOGIN, ADOPTION, REPLACED,
+	// REFRESH_REUSED, IDLE or MAX_AGE.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The caller, its address, and the node that it called.
 	Actor  string `protobuf:"bytes,9,opt,name=actor,proto3" json:"actor,omitempty"`

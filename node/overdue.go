@@ -1,0 +1,21 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/node/internal/overdue"
+)
+
+func (n *Node) endOverdue(ctx context.Context) error { return overdue.Run(ctx, overdueNode{n}, n.log) }
+
+// overdueNode implements overdue.Node.
+type overdueNode struct{ *Node }
+
+func (n overdueNode) Now() (time.Time, error) { return n.logTime.Now() }
+func (n overdueNode) Mono() time.Duration     { return n.cfg.Mono() }
+
+func (n overdueNode) Commit(ctx context.Context, op fsm.Op) (fsm.Result, error) {
+	return n.propose(ctx, fsm.Command{Origin: n.origin(), Op: op})
+}
