@@ -171,6 +171,7 @@ func (d *draft) putDetail(t *detail) {
 	t.name = p.name() // the event shares its memory, and keeps no earlier version alive
 	d.details.Put(p)
 	d.sum.total += p.hash()
+	d.detailBytes += len(p)
 	if t.refreshes() {
 		d.limits.Put(t.limit())
 		d.countSecret(t, 1)
@@ -190,6 +191,7 @@ func (d *draft) dropDetail(name string) {
 // discount takes a detail out of all that follows from the details.
 func (d *draft) discount(p packed) *detail {
 	d.sum.total -= p.hash()
+	d.detailBytes -= len(p)
 	t := p.unpack()
 	if t.refreshes() {
 		d.limits.Delete(t.limit())

@@ -9,17 +9,18 @@ import (
 // draft is a View that is being changed, by one call of ApplyBatch.
 type draft struct {
 	head
-	keys     int
-	sealed   tally
-	sum      sessionSum
-	sessions *cowtree.Edit[string, *Session]
-	due      *cowtree.Edit[event, event]
-	details  *cowtree.Edit[string, packed]
-	limits   *cowtree.Edit[event, event]
-	dormant  int
-	marks    *cowtree.Edit[string, string]
-	markSum  uint64
-	changed  bool
+	keys        int
+	sealed      tally
+	sum         sessionSum
+	sessions    *cowtree.Edit[string, *Session]
+	due         *cowtree.Edit[event, event]
+	details     *cowtree.Edit[string, packed]
+	detailBytes int
+	limits      *cowtree.Edit[event, event]
+	dormant     int
+	marks       *cowtree.Edit[string, string]
+	markSum     uint64
+	changed     bool
 	// trail has the audit records of the changes.
 	trail trail
 	// timed reports whether the present entry has a time.
@@ -33,35 +34,37 @@ type draft struct {
 
 func edit(v *View, keepTrail bool) *draft {
 	return &draft{
-		trail:    trail{keep: keepTrail},
-		head:     v.head,
-		keys:     v.keys,
-		sealed:   maps.Clone(v.sealed),
-		sum:      sessionSum{total: v.sum},
-		sessions: v.sessions.Edit(),
-		due:      v.due.Edit(),
-		details:  v.details.Edit(),
-		limits:   v.limits.Edit(),
-		dormant:  v.dormant,
-		marks:    v.marks.Edit(),
-		markSum:  v.markSum,
+		trail:       trail{keep: keepTrail},
+		head:        v.head,
+		keys:        v.keys,
+		sealed:      maps.Clone(v.sealed),
+		sum:         sessionSum{total: v.sum},
+		sessions:    v.sessions.Edit(),
+		due:         v.due.Edit(),
+		details:     v.details.Edit(),
+		detailBytes: v.detailBytes,
+		limits:      v.limits.Edit(),
+		dormant:     v.dormant,
+		marks:       v.marks.Edit(),
+		markSum:     v.markSum,
 	}
 }
 
 // finish returns the View. The draft must not be used afterwards.
 func (d *draft) finish() *View {
 	return &View{
-		head:     d.head,
-		keys:     d.keys,
-		sealed:   d.sealed,
-		sum:      d.sum.total,
-		sessions: d.sessions.Tree(),
-		due:      d.due.Tree(),
-		details:  d.details.Tree(),
-		limits:   d.limits.Tree(),
-		dormant:  d.dormant,
-		marks:    d.marks.Tree(),
-		markSum:  d.markSum,
+		head:        d.head,
+		keys:        d.keys,
+		sealed:      d.sealed,
+		sum:         d.sum.total,
+		sessions:    d.sessions.Tree(),
+		due:         d.due.Tree(),
+		details:     d.details.Tree(),
+		detailBytes: d.detailBytes,
+		limits:      d.limits.Tree(),
+		dormant:     d.dormant,
+		marks:       d.marks.Tree(),
+		markSum:     d.markSum,
 	}
 }
 

@@ -85,6 +85,7 @@ func (w *walk) step() {
 	if w.rand.IntN(10) == 0 {
 		v := reread(w.t, w.r.View())
 		w.must(edit(v, false).digest() == edit(w.r.View(), false).digest(), "a restore changes the digest")
+		w.must(v.DetailBytes() == w.r.View().DetailBytes() && v.DetailBytes() >= 40*v.DormantCount(), "wrong size")
 		w.must(w.r.RestoreView(v) == nil, "not restored")
 	}
 }

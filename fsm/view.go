@@ -15,9 +15,10 @@ import (
 type View struct {
 	head
 	// sessions has those with signing keys.
-	sessions cowtree.Tree[string, *Session]
-	due      cowtree.Tree[event, event]
-	details  cowtree.Tree[string, packed]
+	sessions    cowtree.Tree[string, *Session]
+	due         cowtree.Tree[event, event]
+	details     cowtree.Tree[string, packed]
+	detailBytes int
 	// limits orders the sessions that can refresh by their ends. It follows from the details.
 	limits cowtree.Tree[event, event]
 	// marks has the users whose legacy tokens are refused, and markSum is the sum of their hashes.
@@ -161,3 +162,6 @@ func (v *View) DormantCount() int { return v.dormant }
 
 // KeyCount returns the number of keys of all sessions. A secret counts as a key.
 func (v *View) KeyCount() int { return v.keys }
+
+// DetailBytes returns about how many bytes the labels and RefreshStates of all sessions take in a snapshot.
+func (v *View) DetailBytes() int { return v.detailBytes }

@@ -56,7 +56,7 @@ func TestDormantSessionsSurviveClocksThatJumpAMonthAhead(t *testing.T) {
 		var clocks wrongClocks
 		c := cluster.New(t, 3, cluster.Options{Wall: clocks.wall})
 		away, leaving := longSession(t, c, "ada", 5*time.Second, time.Hour), longSession(t, c, "eve", time.Second, time.Hour)
-		time.Sleep(10 * time.Second)
+		time.Sleep(time.Minute) // longer than the jump, so that the nodes know which time is right
 		clocks.set(31*24*time.Hour, c.Members()...)
 		time.Sleep(30 * time.Second)
 		if _, err := wake(t, c, away.GetRefreshToken()); err == nil || !strings.Contains(err.Error(), "maximum age") {
@@ -121,7 +121,9 @@ func TestDormantAndActiveSessionsOutliveTheirMasterKey(t *testing.T) {
 		c.Await("the old master key to be dropped", func() bool {
 			return states(status(t, c.Leader())) == "RETIRED by 0, PRIMARY by 3"
 		})
-		c.Restart(c.Leader())
+		leader := c.Leader()
+		c.Kill(leader)
+		c.Restart(leader)
 		c.AwaitSettled()
 		mustWake(t, c, dormant.GetRefreshToken())
 		mustWake(t, c, active.GetRefreshToken())
