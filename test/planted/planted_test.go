@@ -234,6 +234,8 @@ var kinds = []struct{ text, check string }{
 	{"P5: ", "P5"},
 	{"P8: ", "P8"},
 	{"P9: ", "P9"},
+	{"P10: ", "P10"},
+	{"P11: ", "P11"},
 	{"finished a snapshot", "snapshots out of order"},
 	{"differ", "states differ"},
 	{"ended by itself", "a member ended"},

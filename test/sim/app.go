@@ -133,10 +133,15 @@ func (a *app) verifyAgain(user string) {
 	}
 }
 
-func (a *app) verify(user string, token held) {
+// running returns the application's process; nil if none runs.
+func (a *app) running() *process {
 	a.mu.Lock()
-	p := a.process
-	a.mu.Unlock()
+	defer a.mu.Unlock()
+	return a.process
+}
+
+func (a *app) verify(user string, token held) {
+	p := a.running()
 	if p == nil {
 		return
 	}

@@ -25,7 +25,8 @@ func (w *World) clocksOff(s Step) string {
 		cancel()
 	}
 	before := w.logIn("before", time.Hour)
-	w.sleep(s.For + 5*time.Second) // the nodes go by the time that the clocks showed for longer
+	dormant := w.logInFor(5*time.Minute, time.Hour) // most jumps pass its idle limit
+	w.sleep(s.For + 5*time.Second)                  // the nodes go by the time that the clocks showed for longer
 	undo := make([]func(), len(s.Side))
 	for i, place := range s.Side {
 		clocks := w.members[place].clocks
@@ -58,6 +59,7 @@ func (w *World) clocksOff(s Step) string {
 		return ""
 	}
 	w.checkLogin(before, true)
+	w.checkRefresh(dormant, true, "that was dormant while the clocks were wrong")
 	if meanwhile != "" && s.By > 0 {
 		w.checkLogin(meanwhile, false)
 	}

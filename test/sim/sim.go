@@ -10,6 +10,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -22,7 +23,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/test/internal/browsers"
 	"github.com/keyquorum/keyquorum/test/judge"
 )
 
@@ -61,6 +64,9 @@ type Report struct {
 	Watched time.Duration
 	// Remembered counts the tokens that applications accepted from their memory.
 	Remembered int
+	// Browsers counts the refreshes. Finality counts the tokens that were verified after a call had ended them, by call.
+	Browsers browsers.Counts
+	Finality map[string]int
 }
 
 // Bites returns the number of faults that had an effect.
@@ -111,6 +117,7 @@ func Run(t *testing.T, seed uint64, opts Options) Report {
 		for _, v := range judge.Check(judge.Rules{Mode: w.plan.Mode, ForgetAfter: w.plan.ForgetAfter}, r.History) {
 			r.Violations = append(r.Violations, v.String())
 		}
+		w.checkLogins(&r)
 	}
 	return r
 }
@@ -130,7 +137,7 @@ func (w *World) report() Report {
 	r := Report{
 		Seed: w.seed, Plan: w.plan, Violations: w.violations, Notes: w.notes, Bit: w.bites, Tried: w.tried,
 		Outcomes: make(map[string]int), Simulated: w.lasted, History: w.history.All(),
-		Watched: time.Duration(w.timely.watched.Load()),
+		Watched: time.Duration(w.timely.watched.Load()), Finality: w.finality,
 	}
 	r.Operations = len(r.History)
 	for _, o := range r.History {
@@ -149,7 +156,7 @@ func (w *World) report() Report {
 // A world that does not end within longest, in virtual time, is blocked forever. One that does not end within longestReal, in
 // real time, is in a busy loop.
 const (
-	longest     = 20 * time.Minute
+	longest     = 40 * time.Minute
 	longestReal = 4 * time.Minute
 )
 
@@ -172,19 +179,10 @@ func stacks() string {
 func (w *World) live() {
 	defer time.AfterFunc(longest, func() { w.stuck(longest) }).Stop()
 	if w.found() {
-		if w.plan.Old {
-			w.age(0)
-			w.note("all members have snapshots and truncated logs")
-		}
-		w.runFaults()
-		w.checkHealed()
-		if w.plan.After.Fault != "" {
-			w.runStep(w.plan.After)
-			w.checkHealed()
-		}
+		w.runPlan()
 	}
 	w.stop()
-	w.lasted = time.Since(w.began)
+	w.lasted = time.Since(w.began) - w.down
 	time.Sleep(time.Minute) // for goroutines that end by themselves
 	synctest.Wait()
 	left := leftovers()
@@ -201,14 +199,37 @@ func wedgedTransfer(stack string) bool {
 	return strings.Contains(stack, "raft.(*Raft).leadershipTransfer(") || strings.Contains(stack, "raft.(*Raft).leaderLoop.func2(")
 }
 
-// runFaults injects the faults while callers use the cluster.
-func (w *World) runFaults() {
+// runPlan takes a founded cluster through all phases of its plan.
+func (w *World) runPlan() {
 	lib, err := w.newLibrary()
 	if err != nil {
 		w.violation("the client library: %v", err)
 		return
 	}
 	defer lib.Close()
+	if w.hasLogins() {
+		w.openBrowsers(lib)
+	}
+	if w.hasOutages() {
+		w.ageSessions()
+	}
+	if w.plan.Old {
+		w.age(0)
+		w.note("all members have snapshots and truncated logs")
+	}
+	w.runFaults(lib)
+	w.checkHealed()
+	if w.plan.After.Fault != "" {
+		w.runStep(w.plan.After)
+		w.checkHealed()
+	}
+	if w.hasOutages() {
+		w.revisit()
+	}
+}
+
+// runFaults injects the faults while callers use the cluster.
+func (w *World) runFaults(lib *rpcclient.Client) {
 	for i := range w.plan.Users {
 		w.books = append(w.books, &book{user: fmt.Sprintf("user-%d", i)})
 	}
@@ -226,6 +247,12 @@ func (w *World) runFaults() {
 	until := time.Now().Add(w.plan.Duration)
 	busy.Go(func() { w.upgrade(until) })
 	busy.Go(func() { w.useAPITokens(until) })
+	if w.hasLogins() {
+		busy.Go(func() { w.changeDevices(until) })
+	}
+	for _, b := range w.browsers {
+		busy.Go(func() { b.Run(context.Background(), until, 4*time.Second) })
+	}
 	for _, a := range w.apps {
 		for i := range handlers {
 			busy.Go(func() { a.handle(w.random(fmt.Sprint(a.host, i)), until) })

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/test/internal/browsers"
 	"github.com/keyquorum/keyquorum/test/sim"
 )
 
@@ -19,12 +20,14 @@ var total struct {
 	remembered                           int
 	simulated, watched                   time.Duration
 	bit, tried                           map[sim.Fault]int
-	outcomes                             map[string]int
+	outcomes, finality                   map[string]int
+	browsers                             browsers.Counts
 }
 
 // TestMain prints the sum of all seeds at the end.
 func TestMain(m *testing.M) {
 	total.bit, total.tried, total.outcomes = make(map[sim.Fault]int), make(map[sim.Fault]int), make(map[string]int)
+	total.finality = make(map[string]int)
 	debug.SetGCPercent(400) // the worlds are small and short-lived
 	code := m.Run()
 	if testing.Verbose() || os.Getenv("KEYQUORUM_SEEDS") != "" {
@@ -32,6 +35,7 @@ func TestMain(m *testing.M) {
 			fmt.Printf("%-14s %5d of %5d bit\n", f, total.bit[f], total.tried[f])
 		}
 		fmt.Println(total.outcomes)
+		fmt.Printf("browsers: %+v; checks of finality: %v\n", total.browsers, total.finality)
 		fmt.Printf("P5 was looked at for %.2f hours\n", total.watched.Hours())
 		fmt.Printf("%d seeds, %.2f simulated hours, %d faults that bit, %d operations, %d of them from the memory of applications, %d violations\n",
 			total.seeds, total.simulated.Hours(), total.bites, total.operations, total.remembered, total.violations)
@@ -68,12 +72,35 @@ func lacking() (short []string) {
 	if hours := total.simulated.Hours(); total.watched.Hours() < watchedPerHour*hours {
 		short = append(short, fmt.Sprintf("FAIL: P5 was looked at for %.2f of %.2f hours", total.watched.Hours(), hours))
 	}
+	short = append(short, lackingLogins()...)
 	if total.seeds < seedsForEachFault {
 		return short
 	}
 	for _, f := range sim.Drawn() {
 		if total.bit[f] == 0 {
 			short = append(short, fmt.Sprintf("FAIL: %s was tried %d times in %d seeds, and never bit", f, total.tried[f], total.seeds))
+		}
+	}
+	return short
+}
+
+// lackingLogins is lacking for sessions that can refresh.
+func lackingLogins() (short []string) {
+	for _, c := range []struct {
+		what        string
+		got, per100 int
+	}{
+		{"lost responses", total.browsers.Lost, 200},
+		{"promotions", total.browsers.Promotions, 100},
+		{"repeated offers", total.browsers.Repeats, 50},
+		{"detected copies", total.browsers.Detected, 20},
+		{"checks after SetClaims", total.finality["SetClaims"], 50},
+		{"checks after RevokeOthers", total.finality["RevokeOthers"], 50},
+		{"checks after the logout of an adopted session", total.finality["Revoke"], 25},
+		{"checks after a replacing Login", total.finality["Login"], 50},
+	} {
+		if least := c.per100 * total.seeds / 100; c.got < least {
+			short = append(short, fmt.Sprintf("FAIL: %d %s in %d seeds, want %d", c.got, c.what, total.seeds, least))
 		}
 	}
 	return short
@@ -89,6 +116,10 @@ func add(r sim.Report) {
 	total.simulated += r.Simulated
 	total.watched += r.Watched
 	total.remembered += r.Remembered
+	total.browsers.Add(r.Browsers)
+	for call, n := range r.Finality {
+		total.finality[call] += n
+	}
 	for f, n := range r.Tried {
 		total.tried[f] += n
 		total.bit[f] += r.Bit[f]

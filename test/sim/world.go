@@ -20,6 +20,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/test/internal/browsers"
 	"github.com/keyquorum/keyquorum/test/judge"
 	"github.com/keyquorum/keyquorum/test/memnet"
 )
@@ -38,8 +39,10 @@ type World struct {
 	timely   timely
 	books    []*book
 	apps     []*app
+	browsers []*browsers.Browser
 	began    time.Time
-	lasted   time.Duration
+	// lasted does not include down, the length of the outages.
+	lasted, down time.Duration
 	// slowed is the one-way delay of the links.
 	slowed atomic.Int64
 	// slowWrite is the slow write to come; nil for none.
@@ -61,6 +64,8 @@ type World struct {
 
 	mu         sync.Mutex
 	violations []string
+	logouts    []logout
+	finality   map[string]int
 	notes      []string
 	bites      map[Fault]int
 	tried      map[Fault]int
@@ -80,7 +85,7 @@ func newWorld(seed uint64, opts Options, keyring *seal.Keyring) *World {
 	w := &World{
 		seed: seed, opts: opts, net: memnet.New(), injector: &injector{wires: make(map[raft.ServerID]*wire)},
 		keyring: keyring, log: quiet, history: new(judge.History), began: time.Now(), ending: make(chan struct{}),
-		bites: make(map[Fault]int), tried: make(map[Fault]int),
+		bites: make(map[Fault]int), tried: make(map[Fault]int), finality: make(map[string]int),
 		timely: timely{Clocks: judge.Clocks{Every: lookEvery}, lives: make(map[string]*life)},
 	}
 	if opts.Logger != nil {
