@@ -92,9 +92,9 @@ func (b *Browser) UseCopy(ctx context.Context) {
 	}
 }
 
-// StopTheft prevents further copies, and reports whether one may still work. No other method may be running.
-func (b *Browser) StopTheft() bool {
-	b.cfg.Theft = 0
+// Calm ends thefts, losses and delays, and reports whether a copy may still work. The browser must be at rest.
+func (b *Browser) Calm() bool {
+	b.cfg.Theft, b.cfg.Loss, b.cfg.Delay = 0, 0, 0
 	return b.current != nil && b.current.copied != "" && !b.current.copyRefused
 }
 
