@@ -44,6 +44,28 @@ var options = map[string]sim.Options{
 
 // tests has the tests that find a fault for which the simulation would need too many seeds: the folder of the package, and the test's name.
 var tests = map[string][2]string{
+	"quiet-after-two-trips":       {"test/cluster", "TestRulesOfOffers/quiet-after-two-trips"},
+	"retry-at-any-time":           {"test/cluster", "TestRulesOfOffers/retry-at-any-time"},
+	"retry-gets-an-offer":         {"test/cluster", "TestRulesOfOffers/retry-gets-an-offer"},
+	"quiet-from-newest-offer":     {"test/cluster", "TestRulesOfOffers/quiet-from-newest-offer"},
+	"promotion-when-quiet":        {"test/cluster", "TestRulesOfOffers/promotion-when-quiet"},
+	"receipt-stored":              {"test/cluster", "TestRulesOfOffers/receipt-stored"},
+	"slow-tab-served":             {"test/cluster", "TestRulesOfOffers/slow-tab-served"},
+	"offers-differ":               {"test/cluster", "TestRulesOfOffers/offers-differ"},
+	"reuse-ends-session":          {"test/cluster", "TestRulesOfOffers/reuse-ends-session"},
+	"secret-id-compared":          {"test/cluster", "TestRulesOfOffers/secret-id-compared"},
+	"refresh-judged-in-apply":     {"test/cluster", "TestRulesOfOffers/refresh-judged-in-apply"},
+	"refresh-token-not-echoed":    {"test/cluster", "TestRulesOfOffers/refresh-token-not-echoed"},
+	"mac-before-log":              {"test/cluster", "TestRulesOfOffers/mac-before-log"},
+	"recovery-extends-offers":     {"test/cluster", "TestRulesOfOffers/recovery-extends-offers"},
+	"recovery-restarts-quiet":     {"test/cluster", "TestRulesOfOffers/recovery-restarts-quiet"},
+	"reuse-returns-at-once":       {"test/cluster", "TestLoginRetriesWaitAsRevokeDoes/reuse"},
+	"replacement-returns-at-once": {"test/cluster", "TestLoginRetriesWaitAsRevokeDoes/replacement"},
+	"claims-miss-a-new-session":   {"test/cluster", "TestLoginCallsThatOverlap"},
+	"claims-read-before-commit":   {"test/cluster", "TestLoginCallsThatOverlap"},
+	"marked-user-adopted":         {"test/cluster", "TestLoginByAdoption"},
+	"claims-leave-the-keys":       {"test/cluster", "TestLoginClaimsChangeForOneAudience"},
+
 	"age-before-state":           {"node/leases", "TestAnAnswerIsAboutOneState"},
 	"answer-before-commit":       {"node/freshness", "TestAllQuestionsOfAFailedTickGetItsError"},
 	"callers-hold":               {"node/leases", "TestARevocationWaitsUntilCallersAcknowledgeIt"},

@@ -70,6 +70,14 @@ func TestEachRuleMatters(t *testing.T) {
 	}
 }
 
+func TestEachRuleHasAPlantedFault(t *testing.T) {
+	for rule := range rules {
+		if _, err := os.Stat("../../../planted/" + string(rule) + ".patch"); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 // P11 cannot promise more than it does.
 func TestEachLimitIsReal(t *testing.T) {
 	requests, responses, thefts, sooner := quick(Logins), quick(Logins), quick(Theft), quick(Theft)
