@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
@@ -93,6 +94,8 @@ func TestBadRequestsNameTheirFieldAndChangeNothing(t *testing.T) {
 		{logins + "Login", `{"user":"ada","max":"-1s"}`, "max"},
 		{logins + "Login", `{"user":"ada","requestId":"` + long + `"}`, "requestId"},
 		{logins + "Login", `{"user":"ada","claims":{"sub":"bob"}}`, "claims.sub"},
+		{logins + "Login", `{"user":"` + rpc.RefreshTokenOf("ada") + `"}`, "user"},
+		{logins + "SetClaims", `{"claims":{},"user":"` + rpc.RefreshTokenOf("ada") + `"}`, "user"},
 		{logins + "Refresh", `{}`, "refreshToken"},
 		{logins + "RevokeOthers", `{"user":"ada"}`, "keepSession"},
 		{logins + "SetClaims", `{"user":"ada"}`, "claims"},

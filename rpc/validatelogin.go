@@ -6,12 +6,15 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/secret"
 	"github.com/keyquorum/keyquorum/internal/token"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 func checkLogin(req *v1.LoginRequest) error {
 	return cmp.Or(
+		checkNoToken(req.GetUser()),
 		checkIssuance(req),
 		checkOptional("session", req.GetSession()),
 		checkDuration("idle", req.GetIdle(), time.Millisecond),
@@ -32,7 +35,7 @@ func checkRevokeOthers(req *v1.RevokeOthersRequest) error {
 	if req.KeepSession == nil {
 		return fault.Invalid("keepSession", `must name the session to keep, or be "" for the unnamed one`)
 	}
-	return cmp.Or(checkUser(req), checkOptional("keepSession", req.GetKeepSession()))
+	return cmp.Or(checkNoToken(req.GetUser()), checkUser(req), checkOptional("keepSession", req.GetKeepSession()))
 }
 
 // checkSetClaims refuses an empty session and absent claims: a missing value must not change more than was meant.
@@ -44,6 +47,7 @@ func checkSetClaims(req *v1.SetClaimsRequest) error {
 		return fault.Invalid("claims", "must be present: send {} to remove all claims")
 	}
 	return cmp.Or(
+		checkNoToken(req.GetUser()),
 		checkUser(req),
 		checkOptional("session", req.GetSession()),
 		checkOptional("audience", req.GetAudience()),
@@ -58,5 +62,15 @@ func checkAdopt(req *v1.AdoptRequest) error {
 	case !req.GetLegacyExpiresAt().IsValid():
 		return fault.Invalid("legacyExpiresAt", "must be the time when the legacy token expires")
 	}
-	return checkIssuance(req)
+	return cmp.Or(checkNoToken(req.GetUser()), checkIssuance(req))
+}
+
+// checkNoToken keeps a token that was sent in place of a user out of the audit records.
+func checkNoToken(user string) error {
+	bare := secret.Unwrap(user)
+	_, _, api := identity.ParseAPIToken(bare)
+	if _, refresh := token.ParseRefresh(bare); api || refresh {
+		return fault.Invalid("user", "is a token: give the user's name. To exchange a refresh token, use refresh")
+	}
+	return nil
 }

@@ -44,7 +44,8 @@ func (c *issueCommand) Run(ctx context.Context, s *cli.Session) error {
 		return c.login(ctx, s, claims)
 	}
 	res, err := c.Client.Issue(ctx, &v1.IssueRequest{
-		User: c.User, Session: c.Session, Audience: c.Audience, Claims: claims, Ttl: wireDuration(c.TTL), Label: c.Label,
+		User: c.User, Session: c.Session, Audience: c.Audience, Claims: claims, Ttl: wireDuration(c.TTL),
+		Label: c.Label,
 	})
 	for _, warning := range res.GetWarnings() {
 		s.Warnf("%s", warning)
@@ -54,8 +55,8 @@ func (c *issueCommand) Run(ctx context.Context, s *cli.Session) error {
 
 func (c *issueCommand) login(ctx context.Context, s *cli.Session, claims *structpb.Struct) error {
 	res, err := c.Client.Login(ctx, &v1.LoginRequest{
-		User: c.User, Session: c.Session, Audience: c.Audience, Claims: claims, Ttl: wireDuration(c.TTL), Label: c.Label,
-		Idle: wireDuration(c.Idle), Max: wireDuration(c.Max),
+		User: c.User, Session: c.Session, Audience: c.Audience, Claims: claims, Ttl: wireDuration(c.TTL),
+		Label: c.Label, Idle: wireDuration(c.Idle), Max: wireDuration(c.Max),
 	})
 	for _, warning := range res.GetWarnings() {
 		s.Warnf("%s", warning)

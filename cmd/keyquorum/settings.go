@@ -124,7 +124,7 @@ func parseTimeSetting(name protoreflect.Name, text string) (proto.Message, error
 		return timestamppb.New(time.Now().Add(d).Truncate(time.Second)), nil
 	}
 	return new(timestamppb.Timestamp),
-		fmt.Errorf("%q is not a time: write it like 30d (from now), 2027-01-31 (0:00 UTC) or 2027-01-31T09:00:00Z", text)
+		fmt.Errorf("%q is not a time: write it like 30d (from now), 2027-01-31 (UTC) or 2027-01-31T09:00:00Z", text)
 }
 
 func (a *settingsArgs) warnOfReplaced(s *cli.Session) {
@@ -183,7 +183,7 @@ audit-issued=true: Whether there is an audit record for each issued token.
 leases=true: Whether services may verify tokens from their own memory.
 max-session=720h: The longest session with a refresh token. A change applies to new sessions.
 sessions-per-user=1000: One more ends the user's session that was not renewed for longest.
-adopt-until=: Until when legacy tokens can be adopted: a time, or a duration from now. now: end adoption, which cannot open again.`
+adopt-until=: Until when legacy tokens can be adopted: a time, or a duration from now. now: end it for good.`
 }
 
 func (c *settingsCommand) Run(ctx context.Context, s *cli.Session) (err error) {

@@ -58,7 +58,8 @@ func TestALoginLeavesANodeThatHangs(t *testing.T) {
 		rest(time.Second)
 		f.nodes[0].hang()
 		start := time.Now()
-		if _, err := c.Login(t.Context(), &v1.LoginRequest{User: "ada"}); err != nil || time.Since(start) > 5*time.Second {
+		_, err := c.Login(t.Context(), &v1.LoginRequest{User: "ada"})
+		if err != nil || time.Since(start) > 5*time.Second {
 			t.Errorf("after %v: %v", time.Since(start), err)
 		}
 	})
@@ -86,7 +87,9 @@ func TestAnOlderNodeKeepsVerifyingAfterItRefusedRefreshes(t *testing.T) {
 			return &v1.RefreshResponse{Token: "t"}
 		})
 		old, respond := f.nodes[0], f.intercept
-		f.intercept = func(w http.ResponseWriter, r *http.Request) bool { return r.Host != old.address() && respond(w, r) }
+		f.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+			return r.Host != old.address() && respond(w, r)
+		}
 		c := f.client(rpcclient.WithoutDiscovery())
 		for range 20 {
 			if _, err := c.Refresh(t.Context(), &v1.RefreshRequest{RefreshToken: "r"}); err != nil {

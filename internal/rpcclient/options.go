@@ -17,8 +17,9 @@ import (
 const (
 	// DefaultTimeout is the timeout of a call, for all its attempts together.
 	DefaultTimeout = 10 * time.Second
-	// DefaultRevocationTimeout is the timeout of revocations, Login and CreateAPIToken. If a node does not answer, they wait until it
-	// accepts no revoked token any more. That takes a quarter longer than the cluster's maxStaleness, which is at most 20 s.
+	// DefaultRevocationTimeout is the timeout of revocations, Login and CreateAPIToken. If a node does not answer,
+	// they wait until it accepts no revoked token any more. That takes a quarter longer than the cluster's
+	// maxStaleness, which is at most 20 s.
 	DefaultRevocationTimeout = 30 * time.Second
 	// retryRatio is how many retries each request allows, so that a cluster with a problem does not get a multiple of its load.
 	retryRatio = 0.2
@@ -65,8 +66,8 @@ func (c *config) open() (source *certs.Source, token *apiToken, err error) {
 }
 
 // WithTimeout sets the timeout of each call whose context has no deadline, for all its attempts together. The defaults are DefaultTimeout,
-// and DefaultRevocationTimeout for revocations, Login and CreateAPIToken. With zero or less there is none, but a write still waits at
-// most 30 s for a leader.
+// and DefaultRevocationTimeout for revocations, Login and CreateAPIToken. With zero or less there is none, but a
+// write still waits at most 30 s for a leader.
 func WithTimeout(d time.Duration) Option {
 	return func(c *config) { c.timeout, c.revocationTimeout = d, d }
 }
