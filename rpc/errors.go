@@ -40,7 +40,6 @@ var failures = []struct {
 		code:   connect.CodeUnavailable, detail: &v1.Unavailable{Reason: v1.Unavailable_BUSY},
 	},
 	{errors: []error{fault.ErrFormat}, code: connect.CodeFailedPrecondition},
-	{errors: []error{fault.ErrLoginRequired}, code: connect.CodeAborted},
 	{errors: []error{fault.ErrNoSuchMember}, code: connect.CodeNotFound},
 	{errors: []error{fault.ErrNotVoter, fault.ErrLastVoter}, code: connect.CodeInvalidArgument, field: "node"},
 	{errors: []error{fault.ErrUnauthenticated}, code: connect.CodeUnauthenticated},

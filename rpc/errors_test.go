@@ -46,7 +46,6 @@ var mapping = []struct {
 	{name: "ErrDiskSpace", err: fault.ErrDiskSpace, code: connect.CodeUnavailable},
 	{name: "ErrAudit", err: fault.ErrAudit, code: connect.CodeUnavailable},
 	{name: "ErrShuttingDown", err: fault.ErrShuttingDown, code: connect.CodeUnavailable},
-	{name: "ErrLoginRequired", err: fault.ErrLoginRequired, code: connect.CodeAborted},
 	{name: "ErrFormat", err: fault.ErrFormat, code: connect.CodeFailedPrecondition},
 	{name: "ErrHalted", err: fault.ErrHalted, code: connect.CodeUnavailable},
 	{name: "ErrDiverged", err: fault.ErrDiverged, code: connect.CodeUnavailable},

@@ -63,8 +63,6 @@ var (
 	ErrUnauthenticated = errors.New("the caller is not known")
 	// ErrPermissionDenied means that the caller is known, and has no right to do this.
 	ErrPermissionDenied = errors.New("the caller may not do this")
-	// ErrLoginRequired means that a refresh token or a legacy token gives no access token, now or later.
-	ErrLoginRequired = errors.New("the user has to log in again")
 	// ErrNoSuchMember means that the cluster has no member with this name.
 	ErrNoSuchMember = errors.New("the cluster has no such node")
 	// ErrNotVoter means that the named node cannot lead.
