@@ -62,7 +62,7 @@ services:
       - --node=node1=node1,node1.peers,localhost,127.0.0.1
       - --node=node2=node2,node2.peers,localhost,127.0.0.1
       - --node=node3=node3,node3.peers,localhost,127.0.0.1
-      - --client=gateway=verifier
+      - --client=gateway=verifier,refresher
     network_mode: none
     volumes:
       - root:/setup/root
@@ -92,6 +92,7 @@ services:
       - gateway
       - --listen=0.0.0.0:7480
       - --listen-beyond-loopback
+      - --refresh
       - --probe-listen=0.0.0.0:7403
       - --addr=node1:7400,node2:7400,node3:7400
       - --tls-cert=/secrets/tls.crt

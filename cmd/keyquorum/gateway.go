@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -36,7 +37,11 @@ type gatewayCommand struct {
 	CookiePath     string `placeholder:"PATH" help:"The cookie's Path, if it is not /."`
 	CookieSameSite string `default:"lax" oneof:"lax,strict,none" placeholder:"MODE" help:"The cookie's SameSite: lax, strict or none."`
 
-	SecretFile  string `placeholder:"FILE" help:"A password for the callers of /introspect and /revoke, which are off without it."`
+	Refresh       bool `help:"Refresh cookies at /auth, and tokens at /token. Needs the role refresher."`
+	PublicRefresh bool `help:"Like --refresh, and /token and /revoke take refresh tokens without a password."`
+	MaxWatches    int  `default:"10000" placeholder:"N" help:"How many requests to /watch can be open."`
+
+	SecretFile  string `placeholder:"FILE" help:"A password for the callers of /introspect, /revoke and /token, which are off without it."`
 	OAuthIssuer string `name:"oauth-issuer" placeholder:"URL" help:"The gateway's URL in its OAuth metadata, if callers reach it through a proxy."`
 	Region      string `placeholder:"NAME" help:"Where this machine is. Nodes there are asked first."`
 
@@ -63,8 +68,15 @@ func (c *gatewayCommand) Check() []string {
 			faults = append(faults, "--secret-file: "+err.Error())
 		}
 	}
-	if c.OAuthIssuer != "" && (c.SecretFile == "" || !issuerURL.MatchString(c.OAuthIssuer)) {
-		faults = append(faults, "--oauth-issuer: needs --secret-file, and a URL like https://auth.example.com")
+	if c.OAuthIssuer != "" && (c.SecretFile == "" && !c.PublicRefresh || !issuerURL.MatchString(c.OAuthIssuer)) {
+		faults = append(faults,
+			"--oauth-issuer: needs --secret-file or --public-refresh, and a URL like https://auth.example.com")
+	}
+	if c.Refresh = c.Refresh || c.PublicRefresh; c.Refresh && c.Timeout > time.Minute {
+		faults = append(faults, "--timeout: use at most 1m with --refresh, as a late refresh token can end its session")
+	}
+	if c.MaxWatches < 1 {
+		faults = append(faults, "--max-watches: must be at least 1")
 	}
 	return faults
 }
@@ -102,6 +114,7 @@ func (c *gatewayCommand) Run(ctx context.Context, s *cli.Session) error {
 		Client: cfg, Nodes: c.Client, Rules: c.set, Origins: c.origins, Timeout: c.Timeout, Log: log,
 		URLFrom: gateway.URLSource(c.URLFrom), MethodFrom: gateway.MethodSource(c.MethodFrom),
 		Secret: c.secret, OAuthIssuer: c.OAuthIssuer, AnyHost: c.ListenBeyondLoopback,
+		Refresh: c.Refresh, PublicRefresh: c.PublicRefresh, MaxWatches: c.MaxWatches,
 	})
 	if err != nil {
 		return cli.Usagef("%s", cookieFlags.Replace(err.Error()))
@@ -136,5 +149,6 @@ func (c *gatewayCommand) serve(ctx context.Context, g *gateway.Gateway, log *slo
 	g.LogWarnings()
 	tasks.Go(func() error { return serveGateway(ctx, listener, g, log) })
 	rules.Watch(ctx, c.files, g)
+	g.Drain()
 	return tasks.Wait()
 }

@@ -53,6 +53,8 @@ func TestGatewaySettingsAreExplainedOffline(t *testing.T) {
 		{"gateway --listen 0.0.0.0:0", 2, "--listen-beyond-loopback"},
 		{"gateway --listen 127.0.0.1:0 --rules @a", 2, "--url-from"},
 		{"gateway --listen 127.0.0.1:0 --cors-origin *", 2, "--cors-origin"},
+		{"gateway --listen 127.0.0.1:0 --public-refresh --timeout 2m", 2, "--timeout"},
+		{"gateway --listen 127.0.0.1:0 --max-watches 0", 2, "--max-watches"},
 		{"gateway --listen 127.0.0.1:0 --cookie-name __Host-a --cookie-domain a.example", 2, "--cookie-name"},
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)

@@ -6,6 +6,7 @@ require (
 	github.com/go-chi/chi/v5 v5.5.0
 	github.com/go-chi/cors v1.2.2
 	github.com/keyquorum/keyquorum v0.0.0
+	golang.org/x/oauth2 v0.37.0
 	google.golang.org/grpc v1.86.0
 )
 

@@ -36,17 +36,12 @@ func (g *Gateway) serveAuth(w http.ResponseWriter, r *http.Request, page string)
 		return
 	}
 	admit := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { g.admit(w, r, set, &d) })
+	w = &authWriter{w, &d, g.metrics}
 	if d.Access == rules.Optional {
 		kq.Optional(admit).ServeHTTP(w, r)
 	} else {
-		kq.Require(admit).ServeHTTP(&decidedWriter{w, &d}, r)
+		kq.Require(admit).ServeHTTP(w, r)
 	}
-}
-
-// decidedWriter carries a decision through the client's middleware to refuse.
-type decidedWriter struct {
-	http.ResponseWriter
-	decision *rules.Decision
 }
 
 var errPreflight = errors.New("a CORS preflight for a guarded page: let the proxy send preflights to /cors")
@@ -79,7 +74,6 @@ func (g *Gateway) decide(set *rules.Set, r *http.Request, page string) (d rules.
 
 // admit responds for a guest or a verified user.
 func (g *Gateway) admit(w http.ResponseWriter, r *http.Request, set *rules.Set, d *rules.Decision) {
-	w.Header().Del("Set-Cookie") // some proxies add it to the application's response, where it would undo a login
 	v := client.FromContext(r.Context())
 	identity, err := identify(v, d)
 	if denial, ok := errors.AsType[*rules.Denial](err); ok {
@@ -125,7 +119,7 @@ func (g *Gateway) refuse(w http.ResponseWriter, _ *http.Request, status int, err
 
 // audienceRule names what has set the audience for a response.
 func audienceRule(w http.ResponseWriter) string {
-	if w, ok := w.(*decidedWriter); ok {
+	if w, ok := w.(*authWriter); ok {
 		for _, r := range w.decision.Rules {
 			if r.Audience != "" {
 				return r.Name

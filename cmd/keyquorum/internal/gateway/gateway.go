@@ -1,6 +1,6 @@
 // Package gateway tells proxies and frameworks whether a request has a valid token. It serves the sub-requests of
-// proxies, CORS preflights, and OAuth 2.0 introspection and revocation. It is a client of the cluster, and usually
-// verifies tokens from its cache. docs/GATEWAY_REFERENCE.md is for users.
+// proxies, CORS preflights, watches, and OAuth 2.0 refresh, introspection and revocation. It is a client of the
+// cluster, and usually verifies tokens from its cache. docs/GATEWAY_REFERENCE.md is for users.
 package gateway
 
 import (
@@ -33,6 +33,12 @@ type Config struct {
 	Origins []string
 	// Secret authenticates the callers of the OAuth endpoints, which are off if it is empty.
 	Secret []byte
+	// Refresh lets /auth refresh cookies, and turns /token on.
+	Refresh bool
+	// PublicRefresh lets /token and /revoke take refresh tokens without Secret. It needs Refresh.
+	PublicRefresh bool
+	// MaxWatches limits the open requests to /watch.
+	MaxWatches int
 	// OAuthIssuer is the gateway's URL in the OAuth metadata; by default the one that the caller used.
 	OAuthIssuer string
 	// AnyHost serves probes and OAuth under every host name, which gives up the protection from DNS rebinding.
@@ -49,19 +55,20 @@ type Gateway struct {
 	realm   rules.Realm
 	rules   atomic.Pointer[rules.Set]
 	clients clients
+	watches *watches
 	metrics *metrics
 	log     throttledLog
 }
 
 // New returns a Gateway. It does not connect.
 func New(cfg Config) (*Gateway, error) {
-	g := &Gateway{cfg: cfg, log: throttledLog{log: cfg.Log}}
-	cfg.Client.Refuse, cfg.Client.Logger = g.refuse, cfg.Log
+	g := &Gateway{cfg: cfg, watches: newWatches(cfg.MaxWatches), log: throttledLog{log: cfg.Log}}
+	cfg.Client.Refuse, cfg.Client.Logger, cfg.Client.NoRefresh = g.refuse, cfg.Log, !cfg.Refresh
 	var err error
 	if g.realm, err = g.clients.open(cfg.Client); err != nil {
 		return nil, err
 	}
-	g.metrics = newMetrics(&g.clients)
+	g.metrics = newMetrics(&g.clients, g.watches)
 	if err := g.use(cfg.Rules); err != nil {
 		g.Close()
 		return nil, err
@@ -87,14 +94,21 @@ type router func(http.ResponseWriter, *http.Request) string
 
 func (g *Gateway) serve(w http.ResponseWriter, r *http.Request, route router) {
 	w.Header().Set("Cache-Control", "no-store") // a cached response would outlive a logout
-	if g.cfg.Timeout > 0 {
-		ctx, cancel := context.WithTimeout(r.Context(), g.cfg.Timeout)
+	if g.cfg.Timeout > 0 && r.URL.Path != "/watch" {
+		ctx, cancel := g.withTimeout(r.Context())
 		defer cancel()
 		r = r.WithContext(ctx)
 	}
 	response := statusWriter{ResponseWriter: w, status: http.StatusOK}
 	endpoint := route(&response, r)
 	g.metrics.count(endpoint, response.status)
+}
+
+func (g *Gateway) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if g.cfg.Timeout > 0 {
+		return context.WithTimeout(ctx, g.cfg.Timeout)
+	}
+	return ctx, func() {}
 }
 
 func (g *Gateway) route(w http.ResponseWriter, r *http.Request) string {
@@ -106,7 +120,10 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request) string {
 	case path == "/cors" || strings.HasPrefix(path, "/cors/"):
 		g.serveCORS(w, r)
 		return "/cors"
-	case path != "/livez" && !g.cfg.AnyHost && !isThisMachine(r.Host):
+	case path == "/watch":
+		g.serveWatch(w, r)
+		return path
+	case path != "/livez" && !g.isPublic(path) && !g.servesHost(r):
 		http.Error(w, "ask for 127.0.0.1 or localhost", http.StatusForbidden)
 		return "other"
 	case path == "/introspect" || path == "/revoke" || path == "/token" || path == metadataPath:
@@ -115,6 +132,8 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request) string {
 	}
 	return g.routeProbe(w, r)
 }
+
+func (g *Gateway) servesHost(r *http.Request) bool { return g.cfg.AnyHost || isThisMachine(r.Host) }
 
 // isThisMachine reports whether a Host header has an address or localhost. DNS rebinding needs another name.
 func isThisMachine(header string) bool {

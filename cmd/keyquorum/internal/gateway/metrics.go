@@ -16,9 +16,11 @@ type metrics struct {
 	handler           http.Handler
 	requests          *prometheus.CounterVec
 	rules, rulesStale prometheus.Gauge
+	cookieRefreshes   prometheus.Counter
+	watchEnds         *prometheus.CounterVec
 }
 
-func newMetrics(clients *clients) *metrics {
+func newMetrics(clients *clients, watches *watches) *metrics {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector())
 	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -44,6 +46,16 @@ func newMetrics(clients *clients) *metrics {
 		rulesStale: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "keyquorum_gateway_rules_stale", Help: "1 if the last change of the rule files was refused.",
 		}),
+		cookieRefreshes: factory.NewCounter(prometheus.CounterOpts{
+			Name: "keyquorum_gateway_cookie_refreshes_total", Help: "Requests to /auth that got a new access cookie.",
+		}),
+		watchEnds: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "keyquorum_gateway_watch_ends_total", Help: "Watches that the gateway ended, by their last event.",
+		}, []string{"event"}),
+	}
+	factory.NewGaugeFunc(prometheus.GaugeOpts{Name: "keyquorum_gateway_watches", Help: "Open watches."}, watches.count)
+	for _, last := range []string{eventEnded, eventUnavailable, eventShutdown} {
+		m.watchEnds.WithLabelValues(last)
 	}
 	for _, status := range []string{"200", "401", "403", "503"} {
 		m.requests.WithLabelValues("/auth", status) // present from the start
@@ -60,6 +72,9 @@ type statusWriter struct {
 	http.ResponseWriter
 	status int
 }
+
+// Unwrap is for http.ResponseController.
+func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func (w *statusWriter) WriteHeader(status int) {
 	w.status = status

@@ -15,6 +15,7 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/token"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -24,41 +25,76 @@ const (
 	maxForm = 64 << 10
 )
 
-// serveOAuth serves the endpoints of RFC 7662, 7009 and 8414.
+// serveOAuth serves the endpoints of RFC 6749, 7662, 7009 and 8414.
 func (g *Gateway) serveOAuth(w http.ResponseWriter, r *http.Request) {
+	public := g.isPublic(r.URL.Path)
+	if public && isPreflight(r.Method, r.Header) {
+		g.serveCORS(w, r)
+		return
+	}
+	if public {
+		g.allowOrigin(w, r)
+	}
 	switch {
-	case len(g.cfg.Secret) == 0:
+	case len(g.cfg.Secret) == 0 && !public:
 		http.Error(w, "this needs a secret for its callers: see --secret-file", http.StatusNotFound)
 	case r.URL.Path == metadataPath:
 		g.describe(w, r)
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", http.MethodPost)
 		oauthError(w, http.StatusMethodNotAllowed, "invalid_request", "use POST")
-	case r.URL.Path == "/token":
-		oauthError(w, http.StatusBadRequest, "unsupported_grant_type", "nodes issue tokens: see docs/HTTP.md")
+	case r.URL.Path == "/token" && !g.cfg.Refresh:
+		oauthError(w, http.StatusBadRequest, "unsupported_grant_type",
+			"nodes issue tokens: see docs/HTTP.md; to refresh them here, start the gateway with --refresh")
 	default:
 		g.serveForm(w, r)
 	}
 }
 
+// isPublic reports whether users' devices may call an OAuth endpoint.
+func (g *Gateway) isPublic(path string) bool {
+	return g.cfg.PublicRefresh && (path == "/token" || path == "/revoke" || path == metadataPath)
+}
+
 func (g *Gateway) serveForm(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	err := r.ParseForm()
-	switch token := r.PostForm.Get("token"); {
+	open := g.isPublic(r.URL.Path) && (r.URL.Path == "/token" || token.IsRefresh(r.PostForm.Get("token")))
+	switch {
 	case err != nil:
 		oauthError(w, http.StatusBadRequest, "invalid_request", err.Error())
-	case !g.isAuthentic(r):
-		w.Header().Set("WWW-Authenticate", `Basic realm="keyquorum"`)
-		respond(w, http.StatusUnauthorized, map[string]any{"error": "invalid_client"})
-	case token == "":
-		oauthError(w, http.StatusBadRequest, "invalid_request", "token: must not be empty")
-	case len(r.PostForm["token"]) > 1:
-		oauthError(w, http.StatusBadRequest, "invalid_request", "token: send one token in each request")
+	case !open && !g.isAuthentic(r):
+		g.refuseCaller(w, r)
+	case r.URL.Path == "/token":
+		g.grant(w, r)
 	case r.URL.Path == "/revoke":
-		g.revoke(w, r, token)
+		g.revoke(w, r)
 	default:
-		g.introspect(w, r, token)
+		g.introspect(w, r)
 	}
+}
+
+func (g *Gateway) refuseCaller(w http.ResponseWriter, r *http.Request) {
+	if g.isPublic(r.URL.Path) && presentedSecret(r) == "" { // a challenge would open a browser's password dialog
+		oauthError(w, http.StatusBadRequest, "unsupported_token_type", "token: send the refresh token")
+		return
+	}
+	w.Header().Set("WWW-Authenticate", `Basic realm="keyquorum"`)
+	respond(w, http.StatusUnauthorized, map[string]any{"error": "invalid_client"})
+}
+
+// formValue returns a field that the request's body must have once. Otherwise it responds.
+func formValue(w http.ResponseWriter, r *http.Request, name string) (value string, ok bool) {
+	switch value = r.PostForm.Get(name); {
+	case value == "":
+		oauthError(w, http.StatusBadRequest, "invalid_request",
+			name+": must not be empty; send a body of type application/x-www-form-urlencoded")
+	case len(r.PostForm[name]) > 1:
+		oauthError(w, http.StatusBadRequest, "invalid_request", name+": send one "+name+" in each request")
+	default:
+		return value, true
+	}
+	return "", false
 }
 
 func respond(w http.ResponseWriter, status int, body map[string]any) {
@@ -71,9 +107,8 @@ func oauthError(w http.ResponseWriter, status int, code, description string) {
 	respond(w, status, map[string]any{"error": code, "error_description": description})
 }
 
-// isAuthentic reports whether the caller knows the secret: as its HTTP Basic password, as client_secret in the form,
-// or as a Bearer token. The client id does not matter. RFC 6749, 2.3.1 form-encodes the password; many callers do not.
-func (g *Gateway) isAuthentic(r *http.Request) bool {
+// presentedSecret returns the caller's HTTP Basic password, Bearer token or client_secret. The client id is ignored.
+func presentedSecret(r *http.Request) string {
 	_, secret, ok := r.BasicAuth()
 	if !ok {
 		secret, ok = strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
@@ -81,6 +116,15 @@ func (g *Gateway) isAuthentic(r *http.Request) bool {
 	if !ok {
 		secret = r.PostForm.Get("client_secret")
 	}
+	return secret
+}
+
+// isAuthentic reports whether the caller knows the secret. RFC 6749, 2.3.1 form-encodes it; many callers do not.
+func (g *Gateway) isAuthentic(r *http.Request) bool {
+	if len(g.cfg.Secret) == 0 || !g.servesHost(r) {
+		return false
+	}
+	secret := presentedSecret(r)
 	decoded, _ := url.QueryUnescape(secret)
 	isSecret := func(text string) bool {
 		got, want := sha256.Sum256([]byte(text)), sha256.Sum256(g.cfg.Secret)
@@ -90,19 +134,17 @@ func (g *Gateway) isAuthentic(r *http.Request) bool {
 }
 
 // introspect verifies a token for one audience, as many frameworks do not check aud themselves.
-func (g *Gateway) introspect(w http.ResponseWriter, r *http.Request, token string) {
-	realm, ok := g.requestedRealm(r.Form)
+func (g *Gateway) introspect(w http.ResponseWriter, r *http.Request) {
+	shown, ok := formValue(w, r, "token")
 	if !ok {
-		oauthError(w, http.StatusBadRequest, "invalid_request", "audience: send one that --audience or a rule names")
 		return
 	}
-	kq, err := g.clients.get(realm)
-	if err != nil {
-		g.oauthFailure(w, r, err)
+	kq, ok := g.requestedClient(w, r, r.Form)
+	if !ok {
 		return
 	}
 	var body map[string]any
-	v, err := kq.Verify(r.Context(), token)
+	v, err := kq.Verify(r.Context(), shown)
 	if err == nil {
 		body, err = introspection(v)
 	}
@@ -114,6 +156,20 @@ func (g *Gateway) introspect(w http.ResponseWriter, r *http.Request, token strin
 	default:
 		respond(w, http.StatusOK, body)
 	}
+}
+
+// requestedClient returns the client for the audience in a query or form. Otherwise it responds.
+func (g *Gateway) requestedClient(w http.ResponseWriter, r *http.Request, form url.Values) (*client.Client, bool) {
+	realm, ok := g.requestedRealm(form)
+	if !ok {
+		oauthError(w, http.StatusBadRequest, "invalid_request", "audience: send one that --audience or a rule names")
+		return nil, false
+	}
+	kq, err := g.clients.get(realm)
+	if err != nil {
+		g.oauthFailure(w, r, err)
+	}
+	return kq, err == nil
 }
 
 // requestedRealm returns the realm for the audience in a query or form. It fails for an unknown one, or for several.
@@ -141,8 +197,12 @@ func introspection(v *client.Verified) (map[string]any, error) {
 	return body, nil
 }
 
-func (g *Gateway) revoke(w http.ResponseWriter, r *http.Request, token string) {
-	_, err := g.cfg.Nodes.Revoke(r.Context(), &v1.RevokeRequest{Token: &token})
+func (g *Gateway) revoke(w http.ResponseWriter, r *http.Request) {
+	shown, ok := formValue(w, r, "token")
+	if !ok {
+		return
+	}
+	_, err := g.cfg.Nodes.Revoke(r.Context(), &v1.RevokeRequest{Token: &shown})
 	if err != nil && !errors.Is(err, rpcclient.ErrInvalidArgument) { // RFC 7009: an invalid token is no error
 		g.oauthFailure(w, r, err)
 	}
@@ -151,16 +211,20 @@ func (g *Gateway) revoke(w http.ResponseWriter, r *http.Request, token string) {
 // oauthFailure reports a failed call to the cluster. Callers retry after 503, so errors that last get other statuses.
 func (g *Gateway) oauthFailure(w http.ResponseWriter, r *http.Request, err error) {
 	g.log.warn(r.URL.Path, "an OAuth request failed", "endpoint", r.URL.Path, "error", err)
+	detail := "see the gateway's log"
+	if g.isAuthentic(r) { // errors can name nodes
+		detail = err.Error()
+	}
 	switch {
 	case errors.Is(err, rpcclient.ErrPermissionDenied):
 		oauthError(w, http.StatusForbidden, "unauthorized_client",
-			"the gateway needs the role verifier for /introspect, and revoker for /revoke: "+err.Error())
+			"the gateway needs the role verifier for /introspect, refresher for /token, and revoker for /revoke: "+detail)
 	case errors.Is(err, rpcclient.ErrUnauthenticated), errors.Is(err, rpcclient.ErrUnimplemented),
 		errors.Is(err, rpcclient.ErrFailedPrecondition), errors.Is(err, rpcclient.ErrInvalidArgument):
-		oauthError(w, http.StatusInternalServerError, "server_error", err.Error())
+		oauthError(w, http.StatusInternalServerError, "server_error", detail)
 	default:
 		w.Header().Set("Retry-After", "1")
-		oauthError(w, http.StatusServiceUnavailable, "temporarily_unavailable", err.Error())
+		oauthError(w, http.StatusServiceUnavailable, "temporarily_unavailable", detail)
 	}
 }
 
@@ -168,11 +232,22 @@ func (g *Gateway) oauthFailure(w http.ResponseWriter, r *http.Request, err error
 func (g *Gateway) describe(w http.ResponseWriter, r *http.Request) {
 	issuer := cmp.Or(g.cfg.OAuthIssuer, "http://"+r.Host)
 	base := strings.TrimRight(issuer, "/")
-	methods := []string{"client_secret_basic", "client_secret_post"}
-	respond(w, http.StatusOK, map[string]any{
-		"issuer": issuer, "token_endpoint": base + "/token",
+	body := map[string]any{
+		"issuer": issuer, "token_endpoint": base + "/token", "revocation_endpoint": base + "/revoke",
 		"response_types_supported": []string{"none"}, "grant_types_supported": []string{},
-		"introspection_endpoint": base + "/introspect", "introspection_endpoint_auth_methods_supported": methods,
-		"revocation_endpoint": base + "/revoke", "revocation_endpoint_auth_methods_supported": methods,
-	})
+	}
+	var methods []string
+	if len(g.cfg.Secret) > 0 {
+		methods = []string{"client_secret_basic", "client_secret_post"}
+		body["introspection_endpoint"] = base + "/introspect"
+		body["introspection_endpoint_auth_methods_supported"] = methods
+	}
+	if g.cfg.PublicRefresh {
+		methods = append(methods, "none")
+	}
+	body["revocation_endpoint_auth_methods_supported"] = methods
+	if g.cfg.Refresh {
+		body["grant_types_supported"], body["token_endpoint_auth_methods_supported"] = []string{refreshGrant}, methods
+	}
+	respond(w, http.StatusOK, body)
 }

@@ -59,11 +59,19 @@ func TestErrorsThatLastAreNotRetryable(t *testing.T) {
 	}
 }
 
-func TestAuthlibAcceptsTheMetadata(t *testing.T) {
-	python := func(code string) *exec.Cmd { return exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", code) }
-	if python("import authlib").Run() != nil && os.Getenv("CI") != "true" {
-		t.Skip("needs python3-authlib")
+const systemPython = "/usr/bin/python3"
+
+func needAuthlib(t *testing.T) {
+	t.Helper()
+	err := exec.CommandContext(t.Context(), systemPython, "-c", "import authlib, requests").Run()
+	if err != nil && os.Getenv("CI") != "true" {
+		t.Skip("needs python3-authlib and python3-requests")
 	}
+}
+
+func TestAuthlibAcceptsTheMetadata(t *testing.T) {
+	python := func(code string) *exec.Cmd { return exec.CommandContext(t.Context(), systemPython, "-c", code) }
+	needAuthlib(t)
 	for host, issuer := range map[string]string{"localhost:7480": "", "gateway:7480": "https://auth.example/"} {
 		r := start(t, "", func(c *gateway.Config) { c.OAuthIssuer, c.AnyHost = issuer, true })
 		validate := python(`import json, sys
