@@ -61,10 +61,12 @@ function guard(r)
         if name:find("^x%-auth%-") then request[name] = value end
         if name:find("^access%-control%-") then response[name], r.subprocess_env["CORS"] = value, "1" end
     end
+    if headers["x-auth-user"] ~= "" or status ~= 200 then response["Cache-Control"] = "no-store" end
     if preflight or status ~= 200 then
         response["WWW-Authenticate"], response["Set-Cookie"] = headers["www-authenticate"], headers["set-cookie"]
         return status
     end
-    if headers["x-auth-user"] ~= "" then response["Cache-Control"] = "no-store" end
+    r.subprocess_env["KQ_ACCESS"] = headers["keyquorum-cookie"]
+    r.subprocess_env["KQ_REFRESH"] = headers["keyquorum-refresh-cookie"]
     return apache2.OK
 end

@@ -2,11 +2,14 @@
 local variables = {
     ["x-auth-user"] = "txn.user",
     ["set-cookie"] = "txn.cookie",
+    ["keyquorum-cookie"] = "txn.access",
+    ["keyquorum-refresh-cookie"] = "txn.refresh",
     ["www-authenticate"] = "txn.challenge",
     ["access-control-allow-origin"] = "txn.origin",
 }
 
 core.register_action("keyquorum", { "http-req" }, function(txn)
+    txn:set_var("txn.asked", core.now().sec)
     local request = txn.http:req_get_headers()
     local response = core.httpclient():get {
         url = "http://127.0.0.1:7480/auth",
@@ -28,4 +31,15 @@ core.register_action("keyquorum", { "http-req" }, function(txn)
         if variables[name] then txn:set_var(variables[name], values[0]) end
     end
     txn:set_var("txn.auth", response.status)
+end)
+
+-- Refreshed cookies are left out after 100 seconds, and if the application logs a user in or out.
+core.register_action("keyquorum_cookies", { "http-res" }, function(txn)
+    if core.now().sec - txn:get_var("txn.asked") >= 100 then return end
+    local access, refresh = txn:get_var("txn.access"), txn:get_var("txn.refresh")
+    for _, own in pairs(txn.http:res_get_headers()["set-cookie"] or {}) do
+        if own:match("^[^=]*") == access:match("^[^=]*") then return end
+    end
+    txn.http:res_add_header("Set-Cookie", access)
+    if refresh then txn.http:res_add_header("Set-Cookie", refresh) end
 end)

@@ -13,7 +13,7 @@ def call(method, message, seconds):
     headers = {"Content-Type": "application/json", "Authorization": "Bearer " + token}
     for node in os.environ.get("KEYQUORUM_ADDR", "http://127.0.0.1:7400").split(","):
         try:
-            url = f"{node}/keyquorum.v1.TokenService/{method}"
+            url = f"{node}/keyquorum.v1.{method}"
             request = urllib.request.Request(url, json.dumps(message).encode(), headers)
             return json.load(urllib.request.urlopen(request, timeout=seconds, context=TLS))
         except urllib.error.HTTPError as error:
@@ -21,22 +21,26 @@ def call(method, message, seconds):
         except Exception as error:
             logging.error("%s at %s: %s", method, node, error)
 
+def cookies(access, refresh, seconds):
+    attributes = f"Max-Age={seconds}; Path=/; HttpOnly; Secure; SameSite=Lax"
+    return [("Set-Cookie", f"__Host-session={access}; {attributes}"),
+            ("Set-Cookie", f"__Host-refresh={refresh}; {attributes}")]
+
 def log_in(user, password):
     if (user, password) != ("ada", "lovelace"):  # look into your own database here
         return 401, "Wrong name or password." + LOG_IN
-    response = call("Issue", {"user": user, "session": secrets.token_urlsafe(), "ttl": "8h"}, 10)
+    response = call("LoginService/Login", {"user": user, "requestId": secrets.token_urlsafe()}, 10)
     if not response:
         return 503, "Please try again." + LOG_IN
-    cookie = f"__Host-session={response['token']}; Path=/; HttpOnly; Secure; SameSite=Lax"
-    return 303, "", ("Location", "/"), ("Set-Cookie", cookie)
+    return 303, "", ("Location", "/"), *cookies(response["token"], response["refreshToken"], 30 * 86400)
 
 def log_out(user, session):
-    if not call("Revoke", {"user": user, "session": session}, 30):
+    if not call("TokenService/Revoke", {"user": user, "session": session}, 30):
         return 503, "You may still be logged in. Please try again." + LOG_OUT
-    return 303, "", ("Location", "/login")
+    return 303, "", ("Location", "/login"), *cookies("", "", 0)
 
 def guard(method, path, headers):
-    """Returns the gateway's status (200, 401, 403 or 503), the user and the session."""
+    """Returns the gateway's status (200, 401, 403 or 503), the user, the session and refreshed cookies."""
     question = {"Cookie": headers.get("Cookie", ""), "X-Forwarded-Method": method,
                 "X-Forwarded-Host": headers.get("Host", ""), "X-Forwarded-Uri": path}
     try:
@@ -44,10 +48,11 @@ def guard(method, path, headers):
         gateway.request("GET", "/auth", headers=question)
         response = gateway.getresponse()
         identity = (response.headers.get(name, "") for name in ("X-Auth-User", "X-Auth-Session"))
-        return response.status, *map(urllib.parse.unquote, identity)
+        lines = map(response.headers.get, ("Keyquorum-Cookie", "Keyquorum-Refresh-Cookie"))
+        return response.status, *map(urllib.parse.unquote, identity), [("Set-Cookie", line) for line in lines if line]
     except Exception as error:
         logging.error("the gateway: %s", error)
-        return 503, "", ""
+        return 503, "", "", []
 
 class Shop(BaseHTTPRequestHandler):
     def page(self):
@@ -60,7 +65,7 @@ class Shop(BaseHTTPRequestHandler):
             return log_in(form.get("user"), form.get("password"))
         if self.path == "/login":
             return 200, LOG_IN
-        status, user, session = guard(self.command, self.path, self.headers)
+        status, user, session, refreshed = guard(self.command, self.path, self.headers)
         if status == 401:
             return 303, "", ("Location", "/login")
         if status == 403:
@@ -71,7 +76,7 @@ class Shop(BaseHTTPRequestHandler):
             return 200, "Hello, guest." + LOG_IN
         if self.path == "/logout" and self.command == "POST":
             return log_out(user, session)
-        return 200, f"Hello, {html.escape(user)}." + LOG_OUT
+        return 200, f"Hello, {html.escape(user)}." + LOG_OUT, *refreshed
 
     def do_GET(self):
         status, text, *headers = self.page()

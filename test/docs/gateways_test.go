@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -71,13 +72,32 @@ func (s site) expect(want, page, form string, cookie *http.Cookie) {
 	}
 }
 
-func (s site) logIn() *http.Cookie {
+func (s site) logIn() (access, refresh *http.Cookie) {
 	s.Helper()
 	answer, set := s.ask("/login", "user=ada&password=lovelace", nil)
-	if answer != "303 /" || len(set) != 1 || !set[0].HttpOnly || !set[0].Secure || set[0].SameSite != http.SameSiteLaxMode {
+	if answer != "303 /" || len(set) != 2 || slices.ContainsFunc(set, isExposed) {
 		s.Fatalf("log-in: %q, %v", answer, set)
 	}
-	return set[0]
+	return set[0], set[1]
+}
+
+func isExposed(c *http.Cookie) bool {
+	return !c.HttpOnly || !c.Secure || c.SameSite != http.SameSiteLaxMode
+}
+
+// refreshAndLogOut uses a session whose access cookie has expired.
+func (s site) refreshAndLogOut(refresh *http.Cookie) {
+	s.Helper()
+	answer, set := s.ask("/", "", refresh)
+	if !strings.HasPrefix(answer, "200 Hello, ada") || len(set) == 0 {
+		s.Fatalf("refresh: %q, %v", answer, set)
+	}
+	s.expect("200 Hello, ada", "/", "", set[0])
+	answer, set = s.ask("/logout", "x", refresh)
+	if answer != "303 /login" || len(set) != 2 || set[0].MaxAge >= 0 || set[1].MaxAge >= 0 {
+		s.Errorf("log-out: %q, %v", answer, set)
+	}
+	s.expect("303 /login", "/", "", refresh)
 }
 
 func TestApplicationsInOtherLanguages(t *testing.T) {
@@ -92,7 +112,7 @@ func TestApplicationsInOtherLanguages(t *testing.T) {
 			gateway, address := e2e.FreeAddress("127.0.0.1"), e2e.FreeAddress("127.0.0.1")
 			_, port, _ := strings.Cut(address, ":")
 			start(t, e2e.Binary(t), "gateway", "--listen", gateway, "--addr", cluster.Addrs()[0],
-				"--rules", "../../docs/proxies/rules.yaml",
+				"--refresh", "--rules", "../../docs/proxies/rules.yaml",
 				"--url-from", "x-forwarded-uri", "--method-from", "x-forwarded-method")
 			withTLS(t, cluster) // for the application: the gateway knows nodes by their certificates
 			path := t.TempDir() + "/" + file
@@ -115,10 +135,11 @@ func TestApplicationsInOtherLanguages(t *testing.T) {
 				t.Error("the application reads a form of 1 MiB")
 			}
 
-			phone, laptop := s.logIn(), s.logIn()
+			phone, refresh := s.logIn()
+			laptop, _ := s.logIn()
 			s.expect("200 Hello, ada", "/", "", phone)
 			s.expect("200 Hello, ada", "/logout", "", phone) // a link logs nobody out
-			s.expect("303 /login", "/logout", "x", phone)
+			s.refreshAndLogOut(refresh)
 			s.expect("303 /login", "/", "", phone)
 
 			cluster.Stop(0)

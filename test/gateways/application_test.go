@@ -41,6 +41,8 @@ func (a *application) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.ServeContent(w, r, r.URL.Path, time.Unix(1e9, 0), strings.NewReader("0123456789"))
 	case "/renew", "/news/renew":
 		w.Header()["Set-Cookie"] = []string{"session=" + r.Header.Get("X-New-Token"), "theme=dark"}
+	case "/set":
+		serveCookies(w, r)
 	case "/static/font":
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 	case "/broken":
@@ -60,6 +62,17 @@ func (a *application) take() *got {
 	defer a.mu.Unlock()
 	defer func() { a.got = nil }()
 	return a.got
+}
+
+// serveCookies sets the cookies "c" of the query. It can respond "after" a time, and redirect "to" a page.
+func serveCookies(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	delay, _ := time.ParseDuration(query.Get("after"))
+	<-time.After(delay)
+	w.Header()["Set-Cookie"] = query["c"]
+	if query.Has("to") {
+		http.Redirect(w, r, query.Get("to"), http.StatusSeeOther)
+	}
 }
 
 // serveEvents sends one server-sent event, and keeps the response open.

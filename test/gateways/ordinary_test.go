@@ -29,7 +29,7 @@ func (r response) lists(name, item string) bool {
 // open sends a request through the proxy. The caller closes the response's body.
 func (r *rig) open(method, path string, header http.Header, body io.Reader) *http.Response {
 	r.Helper()
-	ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Minute)
 	r.Cleanup(cancel)
 	req, err := http.NewRequestWithContext(ctx, method, r.proxy+path, body)
 	if err != nil {

@@ -100,7 +100,7 @@ func (r *rig) startGateway(p proxy) {
 	}
 	r.write("rules.yaml", rules)
 	address := e2e.FreeAddress("127.0.0.1")
-	r.pid = r.run(e2e.Binary(r), append(strings.Fields("gateway "+flags), "--listen", address,
+	r.pid = r.run(e2e.Binary(r), append(strings.Fields("gateway "+flags+p.flags), "--listen", address,
 		"--addr", strings.Join(r.nodes, ","), "--audience", "shop", "--cookie-name", "session")...)
 	awaitPort(r, address)
 	if r.wire = newWire(r, address); p.measured {
