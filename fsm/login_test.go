@@ -224,7 +224,9 @@ func TestAdoptionCannotOpenAgainAfterARecovery(t *testing.T) {
 	unopened := r.View()
 	r.ok(at(0), UpdateSettings{AdoptUntil: new(at(100))})
 	open := r.View()
-	for _, v := range []*View{open, open.WithoutSessions(), unopened.WithRevocationsOf(open), format1.WithRevocationsOf(open)} {
+	for _, v := range []*View{
+		open, open.WithoutSessions(), unopened.WithRevocationsOf(open), format1.WithRevocationsOf(open),
+	} {
 		r.recoverFrom(reread(t, v), at(1))
 		r.refused(at(1), UpdateSettings{AdoptUntil: new(at(200))}, CodeAdoption)
 	}
