@@ -311,12 +311,13 @@ func TestAWatchRefusesWhatItCannotWatch(t *testing.T) {
 		me, err := watcher.Verify(t.Context(), old.token.Reveal())
 		old.must(err)
 		s := watcher.openStream(t, "ada", lasting(0)...)
-		old.ctx, old.stop = watcher.Watch(t.Context(), me) //nolint:fatcontext // it replaces the first watch
+		old.ctx, old.stop = watcher.Watch(t.Context(), me)
 		old.want(client.ErrInvalidToken, "with a token of the replaced session")
 
 		ctx, stop := watcher.Watch(t.Context(), &client.Verified{User: "ada"})
 		defer stop()
-		for field, err := range map[string]error{"verified": watcher.Check(ctx), "watched": watcher.Check(t.Context())} {
+		refusals := map[string]error{"verified": watcher.Check(ctx), "watched": watcher.Check(t.Context())}
+		for field, err := range refusals {
 			if e, ok := errors.AsType[*client.Error](err); !ok || e.Field != field {
 				t.Errorf("got %v, want an error for %s", err, field)
 			}

@@ -43,16 +43,33 @@ func (w *watchWorld) faults() []watchFault {
 			}
 		}},
 		{"new leader", true, func(m *cluster.Member, _ string, _ time.Duration) {
-			_, err := m.Node().Services.Cluster.TransferLeadership(cluster.As(w.t.Context()), &v1.TransferLeadershipRequest{})
-			if err != nil {
+			req := &v1.TransferLeadershipRequest{}
+			if _, err := m.Node().Services.Cluster.TransferLeadership(cluster.As(w.t.Context()), req); err != nil {
 				w.t.Error(err)
 			}
 		}},
-		{"restart", true, func(m *cluster.Member, _ string, d time.Duration) { w.Shutdown(m); time.Sleep(d); w.Restart(m) }},
-		{"crash", false, func(m *cluster.Member, _ string, d time.Duration) { w.Kill(m); time.Sleep(d); w.Restart(m) }},
-		{"partition", false, func(m *cluster.Member, _ string, d time.Duration) { w.Partition(m); time.Sleep(3 * d) }},
-		{"hung node", false, func(m *cluster.Member, _ string, d time.Duration) { w.Net.Freeze(m.Host); time.Sleep(3 * d) }},
-		{"hung watcher", false, func(_ *cluster.Member, host string, d time.Duration) { w.Net.Freeze(host); time.Sleep(d) }},
+		{"restart", true, func(m *cluster.Member, _ string, d time.Duration) {
+			w.Shutdown(m)
+			time.Sleep(d)
+			w.Restart(m)
+		}},
+		{"crash", false, func(m *cluster.Member, _ string, d time.Duration) {
+			w.Kill(m)
+			time.Sleep(d)
+			w.Restart(m)
+		}},
+		{"partition", false, func(m *cluster.Member, _ string, d time.Duration) {
+			w.Partition(m)
+			time.Sleep(3 * d)
+		}},
+		{"hung node", false, func(m *cluster.Member, _ string, d time.Duration) {
+			w.Net.Freeze(m.Host)
+			time.Sleep(3 * d)
+		}},
+		{"hung watcher", false, func(_ *cluster.Member, host string, d time.Duration) {
+			w.Net.Freeze(host)
+			time.Sleep(d)
+		}},
 	}
 }
 
@@ -64,7 +81,9 @@ func TestWatchesUnderFaults(t *testing.T) {
 			in(t, func(t *testing.T) {
 				c := cluster.New(t, 3, cluster.Options{})
 				w := &watchWorld{Cluster: c, t: t, random: rand.New(rand.NewPCG(seed, 0)), app: newService(t, c, "app")}
-				w.watchers = []*service{newWatcher(t, c, "a"), newWatcher(t, c, "b"), newWatcher(t, c, "c", withoutCache)}
+				w.watchers = []*service{
+					newWatcher(t, c, "a"), newWatcher(t, c, "b"), newWatcher(t, c, "c", withoutCache),
+				}
 				faults := w.faults()
 				for _, i := range w.random.Perm(2 * len(faults)) {
 					w.round(faults[i/2])
