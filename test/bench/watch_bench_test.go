@@ -22,7 +22,7 @@ func BenchmarkIdleWatches(b *testing.B) {
 				b.Fatal(err)
 			}
 			b.Cleanup(kq.Close)
-			before := percentOfCore(func() { time.Sleep(3 * time.Second) })
+			before := percentOfCore(func() { staysOpen(b.Context(), b, 3*time.Second) })
 			watched := make([]context.Context, 10_000)
 			round(b, 64, 0, len(watched), func(i int) (err error) {
 				watched[i], err = watchNewSession(b, kq, user(i))
@@ -30,7 +30,7 @@ func BenchmarkIdleWatches(b *testing.B) {
 			})
 			with := percentOfCore(func() {
 				for b.Loop() {
-					time.Sleep(time.Second)
+					staysOpen(watched[0], b, time.Second)
 				}
 			})
 			checks := round(b, 1, 0, len(watched), func(i int) error { return kq.Check(watched[i]) })
@@ -61,4 +61,13 @@ func percentOfCore(during func()) float64 {
 	begun, used := time.Now(), cpu()
 	during()
 	return 100 * float64(cpu()-used) / float64(time.Since(begun))
+}
+
+// staysOpen lets a window of measurement pass, and fails if ctx ends in it.
+func staysOpen(ctx context.Context, b *testing.B, window time.Duration) {
+	select {
+	case <-ctx.Done():
+		b.Fatal(context.Cause(ctx))
+	case <-time.After(window):
+	}
 }
