@@ -37,7 +37,7 @@ func newCluster(b *testing.B, size int) *cluster {
 	return newClusterWith(b, size, nil)
 }
 
-func newClusterWith(b *testing.B, size int, settings *v1.Settings) *cluster {
+func newClusterWith(b *testing.B, size int, settings *v1.Settings, changes ...func(*setup)) *cluster {
 	b.Helper()
 	keyring, err := seal.NewKeyring()
 	if err != nil {
@@ -49,6 +49,9 @@ func newClusterWith(b *testing.B, size int, settings *v1.Settings) *cluster {
 	for i := range size {
 		timing := timing.Timing{Stable: 200 * time.Millisecond} // to found the cluster quickly; the rest is the default
 		s := newSetup(b, fmt.Sprintf("n%d", i+1), keyring, timing)
+		for _, change := range changes {
+			change(s)
+		}
 		if i > 0 {
 			s.known = []string{c.members[0].RPCAddress}
 		}
