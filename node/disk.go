@@ -17,7 +17,8 @@ type Disk = space.Disk
 // diskCluster implements space.Cluster.
 type diskCluster struct{ *Node }
 
-func (c diskCluster) KeyCount() int { return c.View().KeyCount() }
+func (c diskCluster) KeyCount() int    { return c.View().KeyCount() }
+func (c diskCluster) DetailBytes() int { return c.View().DetailBytes() }
 
 func (c diskCluster) Poll(ctx context.Context) space.Voters {
 	ids, view := c.raft.Voters(), c.View()

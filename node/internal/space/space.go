@@ -37,6 +37,8 @@ type Disk interface {
 type Cluster interface {
 	Leading() bool
 	KeyCount() int
+	// DetailBytes is the size of stored claims, labels and refresh state.
+	DetailBytes() int
 	// Poll asks all voters about their disks.
 	Poll(ctx context.Context) Voters
 }
@@ -92,7 +94,8 @@ func (m *Monitor) measure() {
 	size, free, err := m.Disk.Space()
 	if err == nil && size > 0 { // some virtual file systems report no size
 		u = Usage{Size: size, Free: free}
-		u.Reserve = cmp.Or(m.Reserve, reserve(size, m.Disk.SnapshotSizes(), uint64(m.Cluster.KeyCount())))
+		keys, details := uint64(m.Cluster.KeyCount()), uint64(m.Cluster.DetailBytes())
+		u.Reserve = cmp.Or(m.Reserve, reserve(size, m.Disk.SnapshotSizes(), keys, details))
 		u.BelowReserve = free < u.Reserve || was.BelowReserve && free < u.Reserve+u.Reserve/8
 	}
 	switch {

@@ -17,8 +17,8 @@ const (
 )
 
 // reserve returns the bytes that a node needs to keep working without new tokens until all its keys have ended.
-func reserve(diskSize uint64, snapshots []uint64, keys uint64) uint64 {
-	next, stored := keys*snapshotPerKey, uint64(0)
+func reserve(diskSize uint64, snapshots []uint64, keys, detailBytes uint64) uint64 {
+	next, stored := keys*snapshotPerKey+detailBytes, uint64(0)
 	for _, size := range snapshots {
 		next, stored = max(next, size), stored+size
 	}

@@ -6,6 +6,7 @@ func TestThresholds(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	for name, c := range map[string]struct {
 		size, free, keys uint64
+		details          uint64
 		snapshots        []uint64
 		low, below       bool
 	}{
@@ -17,8 +18,9 @@ func TestThresholds(t *testing.T) {
 		"next snapshot too large": {size: 9 * gib, free: gib, snapshots: []uint64{gib, gib}, low: true, below: true},
 		"next snapshot half done": {size: 9 * gib, free: gib, snapshots: []uint64{gib, gib, gib / 2}, low: true},
 		"many keys, no snapshot":  {size: 9 * gib, free: gib / 2, keys: 1e6, low: true, below: true},
+		"large claims":            {size: 9 * gib, free: gib / 2, keys: 1e5, details: 2e8, low: true, below: true},
 	} {
-		u := Usage{Size: c.size, Free: c.free, Reserve: reserve(c.size, c.snapshots, c.keys)}
+		u := Usage{Size: c.size, Free: c.free, Reserve: reserve(c.size, c.snapshots, c.keys, c.details)}
 		if u.Low() != c.low || u.Free < u.Reserve != c.below {
 			t.Errorf("%s: %v, low: %v", name, u, u.Low())
 		}
