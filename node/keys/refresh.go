@@ -43,7 +43,9 @@ func (s *Service) Refresh(ctx context.Context, req *v1.RefreshRequest) (*v1.Refr
 }
 
 // refresh proposes only for a genuine token that the caller may use: no other request can count as reuse.
-func (s *Service) refresh(ctx context.Context, req *v1.RefreshRequest, shown token.Refresh) (*v1.RefreshResponse, error) {
+func (s *Service) refresh(
+	ctx context.Context, req *v1.RefreshRequest, shown token.Refresh,
+) (*v1.RefreshResponse, error) {
 	session, err := s.authenticate(ctx, shown, req.GetRefreshToken())
 	switch {
 	case errors.Is(err, errEnded):

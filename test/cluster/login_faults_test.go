@@ -111,7 +111,7 @@ func TestLoginWaitsForDiskSpace(t *testing.T) {
 
 func TestLoginOutlastsItsMasterKey(t *testing.T) {
 	in(t, func(t *testing.T) {
-		c := cluster.New(t, 1, cluster.Options{})
+		c := cluster.New(t, 3, cluster.Options{})
 		m := c.Leader()
 		phone := newHandset(t, m, &v1.LoginRequest{})
 		if _, err := setRole(cluster.As(t.Context()), m, "", "guest"); err != nil { // leaves it dormant
