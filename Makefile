@@ -146,7 +146,7 @@ browser-test: ## Use the example, a site with subdomains and a chaos report in B
 
 .PHONY: gateway-test
 gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configured by docs/proxies
-	$(GO) test -count 1 -timeout 15m ./test/gateways -full
+	$(GO) test -count 1 -timeout 15m ./test/gateways -full $(if $(PATIENT),-patient)
 
 .PHONY: integrations
 integrations: $(GOLANGCI) ## Test and lint the examples for chi and grpc-go, which are a module of their own

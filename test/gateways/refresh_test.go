@@ -90,6 +90,8 @@ func TestCookiesAreRefreshed(t *testing.T) {
 	forEachReal(t, func(t *testing.T, p proxy) {
 		b := p.browse(t)
 		copied := b.header()
+		checkWebSocket(b.rig, copied)
+		checkEvents(b.rig, copied)
 		for path, status := range map[string]int{
 			"/invoice.txt": 200, "/news": 200, "/old": 303, "/broken": 500, "/set?c=theme=dark&c=my-session=1": 200,
 		} {
@@ -134,6 +136,26 @@ func TestARefreshNeverUndoesALogInOrLogOut(t *testing.T) {
 	})
 }
 
+func TestTheReferencePublishesTokenAndRevoke(t *testing.T) {
+	t.Parallel()
+	_, lines, _ := strings.Cut((&rig{TB: t}).read("../../docs/GATEWAY_REFERENCE.md"), "```nginx\n")
+	lines, _, _ = strings.Cut(lines, "```")
+	p := proxies[0]
+	p.flags, p.changes = " --public-refresh", []string{"location / {", lines + "location / {"}
+	b := p.browse(t)
+	header := http.Header{"Origin": {origin}, "Content-Type": {"application/x-www-form-urlencoded"}}
+	post := func(path, form string, want int) {
+		res := b.open("POST", path, header, strings.NewReader(form+b.jar[refreshName]))
+		defer res.Body.Close()
+		if res.StatusCode != want || !(response{header: res.Header}).readable() {
+			t.Errorf("%s, want a readable %d: %s, %v", path, want, res.Status, res.Header)
+		}
+	}
+	post("/token", "grant_type=refresh_token&refresh_token=", 200)
+	post("/revoke", "token=", 200)
+	post("/token", "grant_type=refresh_token&refresh_token=", 400)
+}
+
 var patient = flag.Bool("patient", false, "test late cookies with the real limit of 100 seconds, not 1")
 
 func TestLateCookiesAreLeftOut(t *testing.T) {
@@ -156,9 +178,6 @@ func TestLateCookiesAreLeftOut(t *testing.T) {
 
 func TestAnOutageKeepsTheRefreshCookie(t *testing.T) {
 	t.Parallel()
-	if !*full {
-		t.Skip("waits for the proxies' timeouts: use -full")
-	}
 	forEachReal(t, func(t *testing.T, p proxy) {
 		b := p.browse(t)
 		b.cluster.Stop(0)

@@ -218,7 +218,8 @@ func (g *Gateway) oauthFailure(w http.ResponseWriter, r *http.Request, err error
 	switch {
 	case errors.Is(err, rpcclient.ErrPermissionDenied):
 		oauthError(w, http.StatusForbidden, "unauthorized_client",
-			"the gateway needs the role verifier for /introspect, refresher for /token, and revoker for /revoke: "+detail)
+			"the gateway needs the role verifier for /introspect, refresher for /token, "+
+				"and revoker for /revoke: "+detail)
 	case errors.Is(err, rpcclient.ErrUnauthenticated), errors.Is(err, rpcclient.ErrUnimplemented),
 		errors.Is(err, rpcclient.ErrFailedPrecondition), errors.Is(err, rpcclient.ErrInvalidArgument):
 		oauthError(w, http.StatusInternalServerError, "server_error", detail)

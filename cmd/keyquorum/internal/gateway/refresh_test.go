@@ -138,7 +138,8 @@ func TestPublicRefreshOpensOnlyWhatADeviceNeeds(t *testing.T) {
 	r.contains(r.form(site+"/revoke", "token="+text, "Origin", appOrigin), "200 ", readable)
 	r.contains(r.form(site+"/token", grant+text, "Origin", appOrigin), "400 ", "invalid_grant", readable)
 	metadata := dump(r.ask("GET", site+"/.well-known/oauth-authorization-server", ""))
-	r.contains(metadata, `"grant_types_supported":["refresh_token"]`, `"token_endpoint_auth_methods_supported":["none"]`)
+	r.contains(metadata, `"grant_types_supported":["refresh_token"]`,
+		`"token_endpoint_auth_methods_supported":["none"]`)
 	r.lacks(metadata, "introspect")
 }
 
@@ -167,7 +168,8 @@ func TestAuthlibRefreshesAndRevokes(t *testing.T) {
 		ada := r.logIn("shop", "ada")
 		r.cluster.Advance(quiet)
 		url := strings.Replace(server.URL, "127.0.0.1", "localhost", 1)
-		script := exec.CommandContext(t.Context(), systemPython, "testdata/refresh.py", url, password, ada.RevealRefresh())
+		script := exec.CommandContext(t.Context(), systemPython,
+			"testdata/refresh.py", url, password, ada.RevealRefresh())
 		if out, err := script.CombinedOutput(); err != nil {
 			t.Errorf("with the password %q: %v: %s", password, err, out)
 		}
