@@ -88,6 +88,7 @@ type Client struct {
 	batcher *batcher
 	log     *failureLog
 	adopted *adoptedTokens
+	refused *refusals
 
 	refreshCookieName string
 }
@@ -113,7 +114,7 @@ func New(cfg Config) (*Client, error) {
 	memory.log = newFailureLog(cfg.Logger)
 	batcher := &batcher{nodes: nodes, audience: cfg.Audience, callerID: memory.callerID}
 	return &Client{
-		cfg: cfg, nodes: nodes, memory: memory, batcher: batcher, log: memory.log,
+		cfg: cfg, nodes: nodes, memory: memory, batcher: batcher, log: memory.log, refused: new(refusals),
 		adopted: &adoptedTokens{tokens: map[legacyHash]*Token{}}, refreshCookieName: refreshCookieName(cfg.CookieName),
 	}, nil
 }

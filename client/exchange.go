@@ -35,14 +35,11 @@ func (c *Client) exchangeCookies(r *http.Request, reason error) (*Verified, *exc
 	var user *Verified
 	e := &exchange{began: time.Now()}
 	for _, one := range all {
-		legacy, exchangeOne := !isRefreshToken(one.token), c.refreshUser
-		if legacy {
-			if user != nil && !e.adopted {
-				break
-			}
-			exchangeOne = c.adoptUser
+		legacy := !isRefreshToken(one.token)
+		if legacy && user != nil && !e.adopted {
+			break
 		}
-		switch v, token, err := exchangeOne(ctx, one.token); {
+		switch v, token, err := c.exchangeCookie(ctx, one.token); {
 		case errors.Is(err, ErrInvalidToken):
 			reason = fmt.Errorf("%w; a cookie was not exchanged: %s", reason, err.Error())
 		case err != nil:
@@ -59,6 +56,24 @@ func (c *Client) exchangeCookies(r *http.Request, reason error) (*Verified, *exc
 		return nil, nil, reason
 	}
 	return user, e, nil
+}
+
+var errJustRefused = fmt.Errorf("%w: the cluster refused it within the last minute", ErrInvalidToken)
+
+// exchangeCookie exchanges a refresh token or a legacy token.
+func (c *Client) exchangeCookie(ctx context.Context, token string) (v *Verified, t *Token, err error) {
+	switch {
+	case c.refused.has(token):
+		return nil, nil, errJustRefused
+	case isRefreshToken(token):
+		v, t, err = c.refreshUser(ctx, token)
+	default:
+		v, t, err = c.adoptUser(ctx, token)
+	}
+	if errors.Is(err, rpcclient.ErrConflict) {
+		c.refused.add(token)
+	}
+	return v, t, err
 }
 
 // exchangeableCookies returns the refresh tokens in a request's cookies, and then the legacy tokens.

@@ -90,20 +90,19 @@ func TestGuardsUseTheRefreshCookie(t *testing.T) {
 		{"after a dead one", dead + ada, "", "ada +s", 2},
 		{"of two users", ada + cy, "", "Bad Request", 2},
 		{"too many", many.String(), "", "Bad Request", 0},
-		{"dead", dead + "s=" + revoked, "", "Unauthorized -s", 1},
+		{"dead, and refused before", dead + "s=" + revoked, "", "Unauthorized -s", 0},
 		{"of another audience", refreshCookie(foreign) + "s=" + foreign.Reveal(), "", "Unauthorized", 1},
-		{"after another audience's", refreshCookie(foreign) + ada + "s=" + foreign.Reveal(), "", "ada +s", 2},
+		{"after another audience's", refreshCookie(foreign) + ada + "s=" + foreign.Reveal(), "", "ada +s", 1},
 		{"with another name", "other-" + ada, "", "Unauthorized", 0},
 		{"of another system", "s-refresh=opaque", "", "Unauthorized", 0},
 		{"as a Bearer token", "", foreign.RevealRefresh(), "Unauthorized", 0},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			calls.Store(0)
-			expectPage(t, kq.Require(kq.Identify(whoami)), c.want, c.cookies, c.bearer)
-			if calls.Load() != c.calls {
-				t.Errorf("%d refreshes; want %d", calls.Load(), c.calls)
-			}
-		})
+		t.Log(c.name) // no subtests: the client remembers the refusals of earlier cases
+		calls.Store(0)
+		expectPage(t, kq.Require(kq.Identify(whoami)), c.want, c.cookies, c.bearer)
+		if calls.Load() != c.calls {
+			t.Errorf("%d refreshes; want %d", calls.Load(), c.calls)
+		}
 	}
 	expectPage(t, kq.Identify(whoami), "nobody", dead)
 	set := expectPage(t, kq.Optional(whoami), "ada +s", ada)
@@ -164,11 +163,14 @@ func TestAFailedRefreshKeepsTheCookies(t *testing.T) {
 	for _, code := range []string{"unavailable", "unauthenticated"} {
 		kq := cluster.Client(client.Config{CookieName: "s", WrapTransport: (&loginCalls{code: code}).wrap})
 		_, revoked := tokens(t, kq)
-		expectPage(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			ctx, cancel := context.WithTimeout(r.Context(), 200*time.Millisecond)
 			defer cancel()
 			kq.Optional(whoami).ServeHTTP(w, r.WithContext(ctx))
-		}), "Service Unavailable", "s-refresh=kqr_secret; s="+revoked)
+		})
+		for range 2 { // a failure is not remembered as a refusal
+			expectPage(t, h, "Service Unavailable", "s-refresh=kqr_secret; s="+revoked)
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ type Session struct {
 	// ID is what InSession got; empty for the unnamed session.
 	ID string
 	// StartedAt is when the session began, RenewedAt when its newest token was issued, and ExpiresAt when its last token expires.
+	// ExpiresAt is zero for a dormant session, which has only its refresh token.
 	StartedAt, RenewedAt, ExpiresAt time.Time
 	// Label is what WithLabel got.
 	Label string `json:",omitempty"`
