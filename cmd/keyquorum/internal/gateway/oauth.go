@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
@@ -202,8 +203,16 @@ func (g *Gateway) revoke(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	_, err := g.cfg.Nodes.Revoke(r.Context(), &v1.RevokeRequest{Token: &shown})
-	if err != nil && !errors.Is(err, rpcclient.ErrInvalidArgument) { // RFC 7009: an invalid token is no error
+	if len(shown) > token.MaxLen || !utf8.ValidString(shown) { // RFC 7009: an invalid token is no error
+		return
+	}
+	switch _, err := g.cfg.Nodes.Revoke(r.Context(), &v1.RevokeRequest{Token: &shown}); {
+	case errors.Is(err, rpcclient.ErrInvalidArgument):
+		if strings.Count(shown, ".") == 2 { // nodes refuse a foreign JWT only while it could be adopted
+			oauthError(w, http.StatusBadRequest, "unsupported_token_type",
+				"token: may be a legacy token, which stays valid: revoke its user by name")
+		}
+	case err != nil:
 		g.oauthFailure(w, r, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/client/clienttest"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway"
 )
 
@@ -173,5 +174,18 @@ func TestAuthlibRefreshesAndRevokes(t *testing.T) {
 		if out, err := script.CombinedOutput(); err != nil {
 			t.Errorf("with the password %q: %v: %s", password, err, out)
 		}
+	}
+}
+
+func TestALegacyTokenIsNotReportedAsRevoked(t *testing.T) {
+	t.Parallel()
+	const legacy = "header.claims.signature"
+	r := start(t, "")
+	r.contains(r.post("/revoke", legacy), "200 ")
+	adopting := clienttest.NewWith(t, clienttest.Settings{AdoptUntil: time.Now().Add(time.Hour)})
+	r = start(t, "", func(c *gateway.Config) { c.Nodes = connect(t, adopting.Addrs()...) })
+	r.contains(r.post("/revoke", legacy), "400 ", "unsupported_token_type", "by name")
+	for _, invalid := range []string{"opaque", legacy + "%ff", legacy + strings.Repeat("A", 60<<10)} {
+		r.contains(r.post("/revoke", invalid), "200 ")
 	}
 }
