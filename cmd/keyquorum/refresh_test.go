@@ -1,9 +1,17 @@
 package main
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
 // pipe runs a command line with a text on stdin, and checks its exit code.
@@ -58,6 +66,40 @@ func TestRevokeExceptKeepsOneSession(t *testing.T) {
 		wants(t, sh.pipe(0, "", "revoke ada "+flag).out, "2 sessions ended")
 		sh.pipe(0, tokens[kept], "verify")
 	}
+}
+
+func TestRevokeExceptRefusesAnUnknownSession(t *testing.T) {
+	sh := atDev(t)
+	tokens := sh.pipe(0, "", "issue ada --refresh --session phone --label Pixel").out
+	sh.pipe(0, "", "set-claims ada --claims {}") // a dormant session counts too
+	for flag, told := range map[string]string{
+		"--except phnoe": "nothing was ended", "--except Pixel --json": "no session with this id",
+		"--except-unnamed": "no unnamed session", "--except=-": "use --except-unnamed",
+	} {
+		wants(t, sh.pipe(1, "", "revoke ada "+flag).errors, told)
+	}
+	wants(t, sh.pipe(0, "", "revoke ada --except phone").out, "0 sessions ended")
+	wants(t, sh.pipe(0, "", "revoke bob --except phone").out, "0 sessions ended")
+	sh.pipe(0, tokens, "refresh")
+}
+
+func TestRevokeExceptWorksWithoutTheRoleViewer(t *testing.T) {
+	sh := atDev(t)
+	node, err := url.Parse(sh.env["KEYQUORUM_ADDR"])
+	if err != nil {
+		t.Fatal(err)
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/", httputil.NewSingleHostReverseProxy(node))
+	mux.HandleFunc(keyquorumv1connect.TokenServiceSessionsProcedure, func(w http.ResponseWriter, r *http.Request) {
+		_ = connect.NewErrorWriter().Write(w, r, refusal(connect.CodePermissionDenied, "needs the role viewer"))
+	})
+	proxy := httptest.NewServer(mux)
+	t.Cleanup(proxy.Close)
+	sh.pipe(0, "", "issue ada")
+	r := at(t, proxy.URL).pipe(0, "", "revoke ada --except phone")
+	wants(t, r.out, "1 session ended")
+	wants(t, r.errors, "cannot check")
 }
 
 func TestUnclearRequestsAboutSessionsAreNotSent(t *testing.T) {

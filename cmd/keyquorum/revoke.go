@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/token"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -69,7 +71,7 @@ func (c *revokeCommand) kept() []string {
 
 func (c *revokeCommand) Run(ctx context.Context, s *cli.Session) error {
 	if kept := c.kept(); len(kept) > 0 {
-		res, err := c.Client.RevokeOthers(ctx, &v1.RevokeOthersRequest{User: c.User, KeepSession: &kept[0]})
+		res, err := c.revokeOthers(ctx, s, kept[0])
 		return s.Answer(res, err, func(out *cli.Printer) {
 			printEnded(out, cli.Exact(c.User), uint64(res.GetSessions()), res.GetFinality())
 		})
@@ -87,6 +89,34 @@ func (c *revokeCommand) Run(ctx context.Context, s *cli.Session) error {
 	})
 }
 
+// revokeOthers first looks for the session to keep, as a mistyped id would end all sessions.
+func (c *revokeCommand) revokeOthers(
+	ctx context.Context, s *cli.Session, keep string,
+) (*v1.RevokeOthersResponse, error) {
+	list, err := c.Client.Sessions(ctx, &v1.SessionsRequest{User: c.User})
+	isKept := func(one *v1.Session) bool { return one.GetSession() == keep }
+	switch all := list.GetSessions(); {
+	case errors.Is(err, rpcclient.ErrPermissionDenied):
+		s.Warnf("cannot check that the session to keep exists: that needs the role viewer")
+	case err != nil:
+		return nil, err
+	case len(all) > 0 && !slices.ContainsFunc(all, isKept):
+		return nil, noSessionToKeep(keep)
+	}
+	return c.Client.RevokeOthers(ctx, &v1.RevokeOthersRequest{User: c.User, KeepSession: &keep})
+}
+
+func noSessionToKeep(id string) error {
+	const next = `so nothing was ended: see "keyquorum sessions USER", or leave the flag out to end all sessions`
+	switch id {
+	case "":
+		return errors.New("--except-unnamed: the user has no unnamed session, " + next)
+	case "-": // how the table of sessions shows an empty id
+		return errors.New(`--except: the user has no session "-": to keep the unnamed session, use --except-unnamed`)
+	}
+	return errors.New("--except: the user has no session with this id, " + next)
+}
+
 // revoke sends a request for each session, and returns the sum of the responses.
 func (c *revokeCommand) revoke(ctx context.Context, s *cli.Session) (*v1.RevokeResponse, error) {
 	if c.Stdin {
@@ -95,7 +125,7 @@ func (c *revokeCommand) revoke(ctx context.Context, s *cli.Session) (*v1.RevokeR
 			return nil, err
 		}
 		if c.User = token.ClaimedSubject(raw); c.User == "" {
-			return nil, cli.Usagef("--stdin: needs one whole access token or refresh token")
+			return nil, cli.Usagef("--stdin: needs one whole access token or refresh token; for a legacy token, name USER")
 		}
 		return c.Client.Revoke(ctx, &v1.RevokeRequest{Token: &raw})
 	}

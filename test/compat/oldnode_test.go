@@ -11,6 +11,7 @@ func TestAReleasedNodeCarriesOutNoPartOfANewRequest(t *testing.T) {
 	old, now := tree(*released), tree("../..")
 	at := " --addr " + old.serve(t, "dev")
 	old.output(t, "issue ada --session phone"+at)
+	old.output(t, "issue ada --session laptop"+at)
 	state := func() string {
 		return now.output(t, "sessions"+at) + now.output(t, "settings"+at) + now.output(t, "api-token"+at)
 	}
