@@ -182,5 +182,6 @@ func (c *setupCommand) updateAddresses() (files []string, err error) {
 	if own := c.in(firstNode, serveSettings); exists(c.in(startFile)) && exists(own) {
 		err = errors.Join(err, updateSettingsFile(own, [2]string{"join", addresses(nodes, gossipPort)}))
 	}
-	return append(files, c.find(appEnvFile)...), errors.Join(err, setVariable(c.in(appEnvFile), addrVariable, addr))
+	err = errors.Join(err, setVariable(c.in(appEnvFile), addrVariable, requestURLs(nodes)))
+	return append(files, c.find(appEnvFile)...), err
 }

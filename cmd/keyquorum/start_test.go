@@ -180,7 +180,11 @@ func TestSetupGrowsTheClusterOfStart(t *testing.T) {
 	preparedDir(t, d.Dir, 0, "wrong.test")
 	wants(t, sh.must(1, grow...).errors, "--host a.test")
 	preparedDir(t, d.Dir, 0, "a.test")
+	if err := os.WriteFile(d.in(appEnvFile), []byte(addrVariable+"=a.test:8400\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	wants(t, sh.must(0, grow...).out, "wanted-voters=5")
+	wants(t, textAt(t, d.Dir, appEnvFile), "=https://a.test:8400,https://b.test:8400\n")
 	wants(t, textAt(t, d.Dir, "shop", clientFile), `addr: "a.test:8400,b.test:8400"`)
 	wants(t, textAt(t, settings), "region: eu # mine", `listen: "0.0.0.0:8400"`, `join: "a.test:8402,b.test:8402"`)
 }

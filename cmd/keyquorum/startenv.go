@@ -61,8 +61,13 @@ func (d *startDir) provideCredential(ctx context.Context, n *node.Node) error {
 		return fmt.Errorf("create the API token for %s: %w", path, err)
 	}
 	text := fmt.Appendf(nil, "%s=%s\n%s=%s\n%s=%s\n",
-		addrVariable, addresses(d.existingNodes(), requestPort), caVariable, caPath, credentialVariable, res.GetToken())
+		addrVariable, requestURLs(d.existingNodes()), caVariable, caPath, credentialVariable, res.GetToken())
 	return plainfile.WriteNew(path, text, 0o600)
+}
+
+// requestURLs returns the value of addrVariable. Programs without the Go client need the scheme.
+func requestURLs(nodes []setupNode) string {
+	return "https://" + strings.ReplaceAll(addresses(nodes, requestPort), ",", ",https://")
 }
 
 // checkCredential returns an error if the cluster does not know the file's API token. Replacing the token unasked

@@ -145,6 +145,7 @@ func TestStartWritesVariablesForEveryReader(t *testing.T) {
 	s.start()
 	s.logIn()
 	s.run("keyquorum status" + withOperatorFile)
+	s.run("grep -q ^KEYQUORUM_ADDR=https:// cluster/app.env") // the programs in docs/HTTP.md need a URL
 	s.refuses(withAppEnv+"keyquorum api-token", "permission denied")
 	list := s.run("keyquorum api-token --json" + withOperatorFile)
 	if !strings.Contains(list, `"app"`) || strings.Contains(list, `"expiresAt":"`) {
