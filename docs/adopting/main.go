@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/signal"
@@ -28,7 +29,9 @@ func main() {
 
 func run(stage, listen string) error {
 	old := &static{secret: []byte(os.Getenv("JWT_SECRET"))}
-	handler, closeClient, err := application(stage, old, client.FromEnv())
+	cfg := client.FromEnv()
+	cfg.Logger = slog.Default()
+	handler, closeClient, err := application(stage, old, cfg)
 	if err != nil {
 		return err
 	}
