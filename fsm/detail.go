@@ -5,8 +5,10 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/keyquorum/keyquorum/fsm/internal/cowtree"
 )
@@ -23,10 +25,6 @@ func (t *detail) refreshes() bool { return !t.Secret.IsZero() }
 
 // limit returns the entry in View.limits.
 func (t *detail) limit() event { return event{at: t.Until() * 1000, name: t.name} }
-
-func (t *detail) dormant() *Session {
-	return &Session{name: t.name, Started: t.Started, Renewed: t.Renewed}
-}
 
 func (t *detail) fields(c *codec) {
 	c.sessionName(&t.name)
@@ -87,6 +85,34 @@ func (p packed) unpack() *detail {
 	return t
 }
 
+// times returns only Started, Renewed, Expires and Idle, which are zero unless the session can refresh. It copies
+// nothing, since a login reads them for all of the user's sessions.
+func (p packed) times() (s RefreshState) {
+	_, rest, _ := strings.Cut(string(p), endOfName)
+	for b := []byte(rest); ; {
+		n, _, size := protowire.ConsumeField(b)
+		if size < 0 || n > 10 {
+			return s
+		}
+		switch v, _ := protowire.ConsumeVarint(b[1:]); n {
+		case 6:
+			s.Started = int64(v)
+		case 7:
+			s.Renewed = int64(v)
+		case 8:
+			s.Expires = int64(v)
+		case 10:
+			s.Idle = time.Duration(v) * time.Millisecond
+		}
+		b = b[size:]
+	}
+}
+
+func (p packed) dormant() *Session {
+	t := p.times()
+	return &Session{name: p.name(), Started: t.Started, Renewed: t.Renewed}
+}
+
 // index is a tree that is ordered by the names of sessions, of a View or of a draft.
 type index[T any] interface {
 	Get(name string) (T, bool)
@@ -116,8 +142,8 @@ func (in directory) get(name string) (*Session, bool) {
 	if s, ok := in.keyed.Get(name); ok {
 		return s, true
 	}
-	if t := refreshable(in.details, name); t != nil {
-		return t.dormant(), true
+	if p, ok := in.details.Get(name); ok {
+		return p.dormant(), true
 	}
 	return nil, false
 }
@@ -145,7 +171,7 @@ func (in directory) list(from, to string, limit int) (all []*Session) {
 			break
 		}
 		if _, ok := in.keyed.Get(p.name()); !ok {
-			all = append(all, p.unpack().dormant())
+			all = append(all, p.dormant())
 		}
 	}
 	if len(all) > keyed {

@@ -135,7 +135,8 @@ func (d *draft) makeRoom(user string, r *Result) {
 	}
 	renewed := make([]int64, len(all))
 	for i, s := range all {
-		if t := refreshable(d.details, s.name); t == nil || !t.over(d.now) {
+		p, _ := d.details.Get(s.name)
+		if t := p.times(); t.Expires == 0 || !t.over(d.now) {
 			renewed[i] = s.Renewed
 		}
 	}

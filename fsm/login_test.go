@@ -307,3 +307,33 @@ func BenchmarkSessionMemory(b *testing.B) {
 	measure("dormant", func(r *rig) { dormant(r, 0) })
 	measure("dormant/claims=100", func(r *rig) { dormant(r, 100) })
 }
+
+// BenchmarkLoginAtTheLimit is for a user with the most sessions, all dormant. Other writes wait meanwhile.
+func BenchmarkLoginAtTheLimit(b *testing.B) {
+	r := upgradedRig(b)
+	for i := range MaxSessions {
+		op := r.loginOf("ada", name(i))
+		op.Claims = make([]byte, 2000)
+		r.ok(at(0), op)
+	}
+	for r.View().DormantCount() < MaxSessions {
+		r.expire(at(1e4))
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		if refusal := r.loginOf("ada", "new").apply(edit(r.View(), false), &Result{}); refusal != nil {
+			b.Fatal(refusal)
+		}
+	}
+}
+
+func TestTimesOfAPackedDetail(t *testing.T) {
+	r, _ := refreshHistory(t)
+	for p := range r.View().details.All() {
+		all := p.unpack()
+		want := RefreshState{Started: all.Started, Renewed: all.Renewed, Expires: all.Expires, Idle: all.Idle}
+		if got := p.times(); !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: got %+v, want %+v", p.name(), got, want)
+		}
+	}
+}
