@@ -190,7 +190,7 @@ func (n *Node) build() {
 		Node: n.cfg.Name, Leader: leader, Reading: n.reading, State: n.fsm.State, Freshness: n.freshness, Settler: settler{n}, Keyring: ring,
 		Propose: n.propose, Keep: n.leases.Keep, Now: n.clock.Now, Last: n.logTime.Last, Uncertainty: n.clock.Uncertainty, Logger: n.log, Unconfirmed: n.raft.Unconfirmed,
 		Surplus: func(sessions int) { n.metrics.surplus.Add(float64(sessions)) }, Progress: returns{n},
-		Secrets: ring, Registry: n.cfg.Registry,
+		Secrets: ring, Endings: n.fsm, Registry: n.cfg.Registry,
 	})
 	audit := &auditing.Service{
 		Trail: n.trail, Self: n.cfg.ID, View: n.fsm.View, Reading: n.reading, Round: n.freshness.Round,

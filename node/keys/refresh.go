@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -120,31 +119,6 @@ func (s *Service) exchange(ctx context.Context, session *openSession, number uin
 		return nil, err
 	}
 	return nil, logInAgain(errReused)
-}
-
-// awaitEnd returns the refusal once nobody accepts tokens of the user's ended sessions: the request can be the retry of
-// one that found reuse and stopped waiting. It can also be forged, so it proposes no command, and takes no capacity
-// from revocations.
-func (s *Service) awaitEnd(ctx context.Context, user string, refusal error) error {
-	view := s.view()
-	if err := s.cfg.Reading(); err != nil {
-		return err
-	}
-	if view.Format() < fsm.RequiredFormat(fsm.Refresh{}) {
-		return fault.ErrFormat
-	}
-	select {
-	case s.ended <- struct{}{}:
-		defer func() { <-s.ended }()
-	default:
-		return fmt.Errorf("%w: %d refresh tokens of ended sessions are waiting", fault.ErrOverloaded, cap(s.ended))
-	}
-	applied := fsm.Result{Position: view.Position(), Verifiers: view.Verifiers()}
-	if _, err := s.cfg.Settler.Settle(ctx, applied, user); err != nil {
-		return err
-	}
-	s.metrics.ended.Inc()
-	return refusal
 }
 
 // signGrant signs the tokens of a committed login or refresh, with the claims that the session had at the commit.

@@ -71,6 +71,8 @@ type Config struct {
 	Keyring Keyring
 	// Secrets is needed only for sessions that can refresh.
 	Secrets Secrets
+	// Endings spares most refresh tokens of ended sessions the Settler; optional.
+	Endings Endings
 	// Keep notes that a caller can keep its verdict on a key, by a state at the position. It returns false if the caller must not:
 	// leases.Book.Keep.
 	Keep func(ctx context.Context, callerID []byte, key fsm.KeyID, position uint64) bool
@@ -106,6 +108,7 @@ type Service struct {
 	revocations, ended chan struct{}
 	// large is held while a command that ends many sessions is in the log.
 	large    chan struct{}
+	horizon  horizon
 	refusals refusals
 	metrics  metrics
 }

@@ -49,6 +49,9 @@ func TestLoginRetriesWaitAsRevokeDoes(t *testing.T) {
 				if !errors.Is(err, fault.ErrOutcomeUnknown) || cut.MustVerify(t, phone.access) != valid {
 					t.Fatalf("the first call did not wait for a follower that accepts the token: %v", err)
 				}
+				time.Sleep(time.Second)
+				_ = end(hasty, leader, copied) // nor does a retry that gives up spare the next one the wait
+				time.Sleep(time.Second)
 				if err := end(cluster.As(t.Context()), leader, copied); err != nil && !mustLogIn(err) {
 					t.Fatal(err)
 				}
@@ -128,6 +131,27 @@ func TestLoginOutlastsItsMasterKey(t *testing.T) {
 		c.Await("the old master key to go", func() bool { return !m.Node().HoldsMasterKey(before) })
 		if phone.mustRefresh(m); phone.role(m, "") != "guest" {
 			t.Error("the claims are lost")
+		}
+	})
+}
+
+// A device that was logged out sends its refresh token with every request, and anybody can make up such a token.
+func TestRefreshTokensWithoutASessionAddNoLogEntries(t *testing.T) {
+	in(t, func(t *testing.T) {
+		m := cluster.New(t, 1, cluster.Options{}).Leader()
+		phone := newHandset(t, m, &v1.LoginRequest{})
+		if _, err := m.Node().Services.Tokens.Revoke(cluster.As(t.Context()), &v1.RevokeRequest{User: "ada"}); err != nil {
+			t.Fatal(err)
+		}
+		phone.wantRefused(m, "ended")
+		time.Sleep(2 * m.View().Settings().MaxStaleness)
+		before := m.View().Position()
+		for range 50 {
+			phone.wantRefused(m, "ended")
+			time.Sleep(time.Millisecond)
+		}
+		if entries := m.View().Position() - before; entries > 1 { // a regular tick can be due
+			t.Errorf("50 refusals added %d log entries", entries)
 		}
 	})
 }

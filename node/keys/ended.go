@@ -1,0 +1,71 @@
+package keys
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/fault"
+)
+
+// Endings knows the keys that have recently ended early. fsm.FSM implements it.
+type Endings interface {
+	EndedAfter(position uint64) (keys []fsm.EndedKey, all bool)
+}
+
+// awaitEnd returns the refusal once nobody accepts tokens of the user's ended sessions: the request can be the retry of
+// one that found reuse and stopped waiting. It can also be forged, so it waits, which costs a tick, only after a recent
+// end, and takes no capacity from revocations.
+func (s *Service) awaitEnd(ctx context.Context, user string, refusal error) error {
+	view := s.view()
+	if err := s.cfg.Reading(); err != nil {
+		return err
+	}
+	if view.Format() < fsm.RequiredFormat(fsm.Refresh{}) {
+		return fault.ErrFormat
+	}
+	if s.endedRecently(view, user) {
+		select {
+		case s.ended <- struct{}{}:
+			defer func() { <-s.ended }()
+		default:
+			return fmt.Errorf("%w: %d refresh tokens of ended sessions are waiting", fault.ErrOverloaded, cap(s.ended))
+		}
+		applied := fsm.Result{Position: view.Position(), Verifiers: view.Verifiers()}
+		if _, err := s.cfg.Settler.Settle(ctx, applied, user); err != nil {
+			return err
+		}
+	}
+	s.metrics.ended.Inc()
+	return refusal
+}
+
+// endedRecently reports whether somebody may still accept a key of the user that has ended in view.
+func (s *Service) endedRecently(view *fsm.View, user string) bool {
+	if s.cfg.Endings == nil {
+		return true
+	}
+	keys, all := s.cfg.Endings.EndedAfter(s.horizon.advance(view))
+	return all || slices.ContainsFunc(keys, func(k fsm.EndedKey) bool { return k.User == user })
+}
+
+// horizon tracks a log position that was applied longer ago than any revocation waits.
+type horizon struct {
+	mu sync.Mutex
+	// next becomes final when due has passed.
+	final, next uint64
+	due         time.Time
+}
+
+// advance returns a position through which all revocations are final.
+func (h *horizon) advance(view *fsm.View) uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if now := time.Now(); now.After(h.due) {
+		h.final, h.next, h.due = h.next, view.Position(), now.Add(view.Settings().MaxStaleness*5/4)
+	}
+	return h.final
+}
