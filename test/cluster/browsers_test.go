@@ -16,10 +16,11 @@ import (
 func TestBrowsersStayLoggedInAndCopiesStop(t *testing.T) {
 	n, length, refreshes := 200, 90*time.Second, 200
 	if *full {
-		n, length, refreshes = 1200, time.Hour, 100_000
+		n, length, refreshes = 2000, 30*time.Minute, 100_000
 	}
 	in(t, func(t *testing.T) {
 		c := cluster.New(t, 3, cluster.Options{})
+		c.Net.SetWindow(64 << 20)
 		app := application(t, c)
 		all := make([]*browsers.Browser, n)
 		for i := range all {

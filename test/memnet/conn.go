@@ -67,7 +67,7 @@ func (c *conn) Write(b []byte) (int, error) {
 		if sent == len(b) {
 			return sent, nil
 		}
-		if free := window - c.out.size; free > 0 {
+		if free := c.net.window - c.out.size; free > 0 {
 			part := b[sent:min(len(b), sent+free)]
 			c.out.send(segment{data: slices.Clone(part)})
 			sent += len(part)

@@ -53,6 +53,7 @@ type Net struct {
 	isolated  map[string]bool
 	frozen    map[string]bool
 	blocks    []Block
+	window    int
 	traffic   Traffic
 	sent      map[string]Sent // by host
 }
@@ -66,6 +67,7 @@ func New() *Net {
 		links:     make(map[link]*state),
 		isolated:  make(map[string]bool),
 		frozen:    make(map[string]bool),
+		window:    defaultWindow,
 		sent:      make(map[string]Sent),
 	}
 	n.changed = sync.NewCond(&n.mu)

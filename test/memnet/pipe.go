@@ -5,9 +5,16 @@ import (
 	"time"
 )
 
-// window is the maximum amount of data in one direction of a connection that is in transit or not read yet. Writes beyond it
-// block.
-const window = 64 << 10
+const defaultWindow = 64 << 10
+
+// SetWindow sets how many bytes in one direction of a connection can be in transit or unread before writes block.
+// Raise it for bursts of HTTP/2 requests on slow links: they wait for a blocked write on a mutex, which stops virtual
+// time for good.
+func (n *Net) SetWindow(bytes int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.window = bytes
+}
 
 // pipe is one direction of a connection. The Net's mutex guards it.
 type pipe struct {
