@@ -21,11 +21,22 @@ func (s *Service) logout(ctx context.Context, raw string) (fsm.Op, error) {
 	if claimed, ok := token.ParseUnverified(raw); ok {
 		return lookUp(ctx, s, func(from reading) (fsm.Op, error) { return s.logoutByAccess(from, claimed, raw) })
 	}
-	if s.view().Adopting() && !token.IsRefresh(raw) {
-		return nil, fault.Invalid("token",
-			"is not a token of this cluster, and can be a legacy token that may still be adopted: revoke its user by name")
+	if token.IsRefresh(raw) {
+		return nil, errForged
 	}
-	return nil, errForged
+	return lookUp(ctx, s, func(from reading) (fsm.Op, error) { return nil, refuseForeign(from) })
+}
+
+// refuseForeign returns errForged only if no foreign token can be adopted.
+func refuseForeign(from reading) error {
+	switch {
+	case from.view.Adopting():
+		return fault.Invalid("token",
+			"is not a token of this cluster, and can be a legacy token that may still be adopted: revoke its user by name")
+	case !from.final && from.view.Settings().AdoptUntil.IsZero():
+		return errAhead // a new or deposed leader may not know that adoption has opened
+	}
+	return errForged
 }
 
 func (s *Service) logoutByRefresh(ctx context.Context, shown token.Refresh, raw string) (fsm.Op, error) {

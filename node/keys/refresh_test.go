@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
@@ -109,6 +110,20 @@ func TestABadOrLateRefreshTokenWritesNothing(t *testing.T) {
 		}
 		if _, err := r.Refresh(t.Context(), req); err != nil {
 			t.Errorf("the genuine token: %v", err)
+		}
+	})
+}
+
+func TestALeaderThatIsBehindConfirmsNoLogoutOfALegacyToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _, _ := newLeaders(t)
+		r.round = func(ctx context.Context) error {
+			_, err := r.propose(ctx, fsm.Command{Op: fsm.UpdateSettings{AdoptUntil: new(time.Now().Add(time.Hour))}})
+			return err
+		}
+		res, err := r.Revoke(t.Context(), &v1.RevokeRequest{Token: new("a.legacy.token")})
+		if err == nil || !strings.Contains(err.Error(), "revoke its user by name") {
+			t.Errorf("%v, %v", res, err)
 		}
 	})
 }
