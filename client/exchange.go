@@ -105,7 +105,8 @@ func (c *Client) refreshUser(ctx context.Context, token string) (*Verified, *Tok
 	}
 	// The refresh is the verification. Another one could fail after a concurrent SetClaims, and look like a logout.
 	v := new(Verified)
-	return v, newRefreshable(res), v.set(res.GetToken(), res.GetUser(), res)
+	err = v.set(res.GetToken(), res.GetUser(), res)
+	return v, newRefreshable(res), err
 }
 
 // withAccessCookie returns a copy of a request's header with token in place of the invalid access cookies. So neither

@@ -60,7 +60,7 @@ func (op Login) adopts() bool { return !op.LegacyExpires.IsZero() }
 
 func (op Login) apply(d *draft, r *Result) *Refusal {
 	t, refusal := op.detail(d)
-	if refusal = cmp.Or(op.checkAdoption(d), refusal); refusal != nil {
+	if refusal := cmp.Or(op.checkAdoption(d), refusal); refusal != nil {
 		return refusal
 	}
 	old, exists := d.session(op.User, op.Session)

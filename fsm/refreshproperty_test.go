@@ -77,7 +77,9 @@ func (w *walk) step() {
 	before := w.r.View()
 	w.dead, w.stale = nil, oneOf(w, w.stale, w.stale, before.Revision())
 	name := SessionName{oneOf(w, "ad", "ada"), oneOf(w, "a", "ab", "b")}
+	//nolint:gocritic // repetitions are weights
 	rare := oneOf(w, w.jump, w.jump, w.configure, w.openAdoption, w.openAdoption, oneOf(w, w.recovery, w.everybody))
+	//nolint:gocritic // as above
 	oneOf(w, w.login, w.login, w.login, w.refresh, w.refresh, w.refresh, w.refresh, w.refresh, w.refresh, w.refresh,
 		w.refresh, w.expire, oneOf(w, w.issue, w.revoke), oneOf(w, w.setClaims, w.sweep), rare)(name)
 	w.compare(w.r.View())

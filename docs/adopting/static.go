@@ -19,7 +19,7 @@ type claims struct {
 
 func greet(w http.ResponseWriter, c *claims) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	fmt.Fprintf(w, "%s has the plan %s\n", c.Subject, c.Plan)
+	fmt.Fprintf(w, "%s has the plan %s\n", c.Subject, c.Plan) //nolint:gosec // G705: it is plain text
 }
 
 // static is the application before the conversion: one secret, tokens for 30 days, and a deny list.

@@ -73,7 +73,7 @@ func (g Grant) Seal(key *secret.Key) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return aead.Seal(nil, nil, plain, nil), nil
+	return aead.Seal(nil, nil, plain, nil), nil //nolint:gosec // G407: this cipher makes its own random nonces
 }
 
 // OpenGrant decrypts what Seal has returned.

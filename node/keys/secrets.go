@@ -21,7 +21,8 @@ type noSecrets struct{}
 
 var errNoSecrets = errors.New("keys.Config.Secrets is not set")
 
-func (noSecrets) NewSecret(string) (uint64, []byte, error)               { return 0, nil, errNoSecrets }
+func (noSecrets) NewSecret(string) (uint64, []byte, error) { return 0, nil, errNoSecrets }
+
 func (noSecrets) OpenSecret(string, uint64, []byte) (*secret.Key, error) { return nil, errNoSecrets }
 
 // openSession is a session that can refresh, with its secret and claims decrypted. Its owner wipes the secret.

@@ -25,7 +25,7 @@ func BenchmarkIdleWatches(b *testing.B) {
 			before := percentOfCore(func() { staysOpen(b.Context(), b, 3*time.Second) })
 			watched := make([]context.Context, 10_000)
 			round(b, 64, 0, len(watched), func(i int) (err error) {
-				watched[i], err = watchNewSession(b, kq, user(i))
+				watched[i], err = watchNewSession(b, kq, user(i)) //nolint:fatcontext // none is derived from another
 				return err
 			})
 			with := percentOfCore(func() {

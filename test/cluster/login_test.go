@@ -153,7 +153,7 @@ func TestLoginIsRepeatedOnlyByTheSameRequest(t *testing.T) {
 		logOut(t, c, &v1.RevokeRequest{Token: &first.access})
 		logOut(t, c, &v1.RevokeRequest{Token: &first.refresh})
 		other.mustRefresh(m)
-		if newHandset(t, m, &v1.LoginRequest{}).session == newHandset(t, m, &v1.LoginRequest{}).session {
+		if a, b := newHandset(t, m, &v1.LoginRequest{}), newHandset(t, m, &v1.LoginRequest{}); a.session == b.session {
 			t.Error("logins without a request id share a session")
 		}
 	})

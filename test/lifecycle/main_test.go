@@ -35,7 +35,7 @@ func released(t testing.TB, commit string) string {
 // documented returns the commands in a section of a page in docs.
 func documented(t testing.TB, page, heading string, want int) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../docs", page))
+	text, err := os.ReadFile(filepath.Join("..", "..", "docs", page))
 	if err != nil {
 		t.Fatal(err)
 	}
