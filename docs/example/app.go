@@ -1,7 +1,6 @@
 package main
 
 import (
-	"crypto/rand"
 	"errors"
 	"log/slog"
 	"net/http"
@@ -16,20 +15,23 @@ const (
 	audience = "example"
 	// maxForm is the maximum size of a request's body, in bytes.
 	maxForm = 4 << 10
+	// A user has to log in again after idleLimit without a visit, and after sessionLimit at the latest.
+	idleLimit, sessionLimit = 14 * 24 * time.Hour, 30 * 24 * time.Hour
 )
 
 // app has no state of its own but the users: sessions are in the browsers' tokens and in the cluster. So all instances have them.
 type app struct {
 	kq    *client.Client
 	users *users
+	roles *roles
 	log   *slog.Logger
-	// renewAfter is the age at which an active user's token is replaced. "Last seen" is as exact as that.
-	renewAfter time.Duration
+	// stopping is closed when the server shuts down, which would otherwise wait for the streams.
+	stopping <-chan struct{}
 }
 
 // newApp returns the service. The caller closes its client.
 func newApp(cfg client.Config, users *users, log *slog.Logger) (*app, error) {
-	a := &app{users: users, log: log, renewAfter: time.Minute}
+	a := &app{users: users, log: log, roles: &roles{byUser: map[string]string{"ada": admin, "bob": member}}}
 	cfg.Audience, cfg.Refuse, cfg.Logger = audience, a.refuse, log
 	var err error
 	a.kq, err = client.New(cfg)
@@ -40,8 +42,11 @@ func (a *app) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /login", a.kq.Optional(http.HandlerFunc(a.logInPage)))
 	mux.Handle("POST /login", a.kq.Optional(http.HandlerFunc(a.logIn)))
-	mux.Handle("GET /{$}", a.kq.Require(a.renew(a.home)))
+	mux.Handle("GET /{$}", a.kq.Require(http.HandlerFunc(a.home)))
 	mux.Handle("POST /logout", a.kq.Require(http.HandlerFunc(a.logOut)))
+	mux.Handle("POST /role", a.kq.Require(http.HandlerFunc(a.changeRole)))
+	mux.Handle("GET /events", a.kq.Optional(http.HandlerFunc(a.events)))
+	mux.Handle("GET /events.js", http.FileServerFS(files))
 	mux.Handle("GET /style.css", http.FileServerFS(files))
 	// Browsers send the cookie also with forms of neighbouring sites. Such a form changes nothing here.
 	sameOrigin := http.NewCrossOriginProtection().Handler(mux)
@@ -62,15 +67,13 @@ func (a *app) logIn(w http.ResponseWriter, r *http.Request) {
 		a.show(w, r, http.StatusForbidden, "login", logInPage{Name: name, Wrong: true})
 		return
 	}
-	// The application names the session. This name is unique, and has what the user calls the device.
-	session := rand.Text() + " " + deviceOf(r.UserAgent())
-	token, err := a.kq.Issue(r.Context(), name, nil, client.InSession(session))
+	token, err := a.beginSession(r.Context(), name, deviceOf(r.UserAgent()))
 	if err != nil {
 		a.fail(w, r, "log in", err)
 		return
 	}
 	a.endOldSession(r)
-	http.SetCookie(w, a.kq.Cookie(token))
+	a.kq.SetCookies(w, token)
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
@@ -83,25 +86,6 @@ func (a *app) endOldSession(r *http.Request) {
 	}
 }
 
-// renew replaces the token of a user who is active, so that the session goes on.
-func (a *app) renew(next http.HandlerFunc) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if me := client.FromContext(r.Context()); time.Since(me.IssuedAt) > a.renewAfter {
-			switch token, err := a.kq.Renew(r.Context(), me, nil, client.KeepTTL()); {
-			case errors.Is(err, client.ErrInvalidToken): // the session has just been logged out
-				http.SetCookie(w, a.kq.Cookie(nil))
-				http.Redirect(w, r, "/login?out", http.StatusSeeOther)
-				return
-			case err != nil: // the present token is still valid
-				a.log.WarnContext(r.Context(), "cannot renew a token", "user", me.User, "err", err)
-			default:
-				http.SetCookie(w, a.kq.Cookie(token))
-			}
-		}
-		next(w, r)
-	})
-}
-
 // home shows the user's sessions, the one that was seen last first.
 func (a *app) home(w http.ResponseWriter, r *http.Request) {
 	me := client.FromContext(r.Context())
@@ -111,18 +95,21 @@ func (a *app) home(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	slices.SortFunc(sessions, func(a, b client.Session) int { return b.RenewedAt.Compare(a.RenewedAt) })
-	a.show(w, r, http.StatusOK, "home", homePage{me, sessions})
+	a.show(w, r, http.StatusOK, "home", homePage{me, roleOf(me), loginOf(me), sessions, a.roles.all()})
 }
 
-// logOut ends one session of the user, or all. When it has succeeded, no instance accepts their tokens.
+// logOut ends one session of the user, the others, or all. When it has succeeded, no instance accepts their tokens.
 func (a *app) logOut(w http.ResponseWriter, r *http.Request) {
 	me, session := client.FromContext(r.Context()), r.PostFormValue("session")
 	var err error
+	var here bool
 	switch {
 	case r.PostFormValue("everywhere") != "":
-		err = a.kq.RevokeUser(r.Context(), me.User)
+		here, err = true, a.kq.RevokeUser(r.Context(), me.User)
+	case r.PostFormValue("others") != "":
+		err = a.kq.LogoutOthers(r.Context(), me)
 	case session == me.Session:
-		err = a.kq.Logout(r.Context(), me)
+		here, err = true, a.kq.Logout(r.Context(), me)
 	default:
 		err = a.kq.RevokeSession(r.Context(), me.User, session)
 	}
@@ -131,7 +118,12 @@ func (a *app) logOut(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a.log.InfoContext(r.Context(), "logged out", "user", me.User, "session", session)
-	http.Redirect(w, r, "/", http.StatusSeeOther) // which leads to the log-in page if this session has ended
+	next := "/"
+	if here {
+		a.kq.SetCookies(w, nil)
+		next = "/login?out"
+	}
+	http.Redirect(w, r, next, http.StatusSeeOther)
 }
 
 // refuse answers requests without a valid token.

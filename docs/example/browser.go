@@ -13,11 +13,12 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 )
 
-// withHeaders allows pages to load their own style and to send their own forms, and nothing else.
+// withHeaders allows pages to use this service's style, script, stream and forms, and nothing else.
 func withHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; "+
+			"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Cache-Control", "no-store")
 		next.ServeHTTP(w, r)
@@ -25,10 +26,10 @@ func withHeaders(next http.Handler) http.Handler {
 }
 
 var (
-	//go:embed pages.html style.css
+	//go:embed pages.html style.css events.js
 	files embed.FS
 
-	pages = template.Must(template.New("").Funcs(template.FuncMap{"device": deviceIn, "ago": ago}).ParseFS(files, "pages.html"))
+	pages = template.Must(template.New("").Funcs(template.FuncMap{"device": deviceName, "ago": ago}).ParseFS(files, "pages.html"))
 )
 
 type logInPage struct {
@@ -37,8 +38,10 @@ type logInPage struct {
 }
 
 type homePage struct {
-	Me       *client.Verified
-	Sessions []client.Session
+	Me          *client.Verified
+	Role, Login string
+	Sessions    []client.Session
+	Roles       map[string]string
 }
 
 // show writes a page, or an error if the page cannot be made.
@@ -77,9 +80,9 @@ func deviceOf(userAgent string) string {
 	return find(browsers, "Browser") + " on " + find(systems, "another device")
 }
 
-// deviceIn returns the device in the name of a session. Sessions that this service did not begin have other names, or none.
-func deviceIn(session string) string {
-	return cmp.Or(session[strings.Index(session, " ")+1:], "Unnamed session")
+// deviceName names a session. Those that this service did not begin can lack a label, and an id.
+func deviceName(s client.Session) string {
+	return cmp.Or(s.Label, s.ID, "Unnamed session")
 }
 
 // ago describes a time in the past, in any time zone.

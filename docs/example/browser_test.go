@@ -38,15 +38,16 @@ func TestFormsOfOtherSitesAreRefused(t *testing.T) {
 	}
 }
 
-func TestPagesRunNoScript(t *testing.T) {
+func TestPagesRunNoInjectedScript(t *testing.T) {
 	app := start(t, clienttest.New(t), io.Discard)
 	got := newBrowser(t, chrome).logIn(app, `"><script>alert(1)</script>`, "x")
 	if strings.Contains(got.body, "<script") || !strings.Contains(got.body, "&lt;script") {
 		t.Errorf("a name is not escaped\n%s", got.body)
 	}
 	for name, want := range map[string]string{
-		"Content-Security-Policy": "default-src 'none'; style-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-		"X-Content-Type-Options":  "nosniff", "Cache-Control": "no-store",
+		"Content-Security-Policy": "default-src 'none'; style-src 'self'; script-src 'self'; " +
+			"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+		"X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
 	} {
 		if got := got.Header.Get(name); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
@@ -112,7 +113,7 @@ func TestTheLogHasNoSecrets(t *testing.T) {
 	if !strings.Contains(log.String(), "logged out") {
 		t.Errorf("the log lacks the log-out:\n%s", log.String())
 	}
-	for _, secret := range []string{token, adasPassword, bobsPassword} {
+	for _, secret := range []string{token, "kqr_", adasPassword, bobsPassword} {
 		if strings.Contains(log.String(), secret) {
 			t.Errorf("the log has a secret:\n%s", log.String())
 		}

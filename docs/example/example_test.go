@@ -33,9 +33,8 @@ var demoUsers = sync.OnceValue(func() *users {
 
 // instance is an instance of the example.
 type instance struct {
-	cluster    *clienttest.Cluster
-	log        io.Writer
-	renewAfter time.Duration
+	cluster *clienttest.Cluster
+	log     io.Writer
 	// timeout limits each request; 0 for the usual limits.
 	timeout time.Duration
 	// before is called before each request to the cluster; it can be nil.
@@ -65,7 +64,6 @@ func (i *instance) start(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(a.kq.Close)
-	a.renewAfter = i.renewAfter
 	handler := a.handler()
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if i.timeout > 0 {
@@ -82,7 +80,7 @@ func (i *instance) start(t *testing.T) string {
 // start serves an instance, and returns its URL.
 func start(t *testing.T, cluster *clienttest.Cluster, log io.Writer) string {
 	t.Helper()
-	return (&instance{cluster: cluster, log: log, renewAfter: time.Minute}).start(t)
+	return (&instance{cluster: cluster, log: log}).start(t)
 }
 
 // browser keeps cookies, which it sends to all ports of a host, as browsers do.
@@ -252,7 +250,7 @@ func TestADeviceIsLoggedOutFromAnother(t *testing.T) {
 	if got := laptop.logOut(one, url.Values{"session": {devices["Firefox on Android"]}}).buttons(); len(got) != 1 || got["Chrome on Linux"] == "" {
 		t.Errorf("with the phone logged out, the devices are %q", got)
 	}
-	if got := phone.get(other); !strings.Contains(got.body, "You are logged out.") || len(phone.http.Jar.Cookies(got.Request.URL)) > 0 {
+	if got := phone.get(other); !strings.Contains(got.body, "You are logged out.") || phone.cookie(other) != "" {
 		t.Errorf("the phone shows\n%s", got.body)
 	}
 	for _, app := range []string{one, other} {
@@ -263,6 +261,9 @@ func TestADeviceIsLoggedOutFromAnother(t *testing.T) {
 	}
 	if got := laptop.logOut(one, url.Values{"session": {devices["Chrome on Linux"]}}); !strings.Contains(got.body, "You are logged out.") {
 		t.Errorf("after its own log-out the laptop shows\n%s", got.body)
+	}
+	if left := laptop.http.Jar.Cookies(mustParse(t, one)); len(left) > 0 {
+		t.Errorf("the laptop still has %d cookies", len(left))
 	}
 }
 
@@ -316,38 +317,30 @@ func TestLoggingOutEverywhereEndsTheUsersSessionsAndNoOthers(t *testing.T) {
 	}
 }
 
-func TestActiveUsersStayLoggedIn(t *testing.T) {
-	app := (&instance{cluster: clienttest.New(t), log: io.Discard}).start(t)
+func TestUsersStayLoggedInWithoutAnAccessCookie(t *testing.T) {
+	app := start(t, clienttest.New(t), io.Discard)
 	b := newBrowser(t, chrome)
 	b.mustLogIn(app, "ada", adasPassword)
-	first := b.cookie(app)
-	if got := b.get(app).buttons(); len(got) != 1 || b.cookie(app) == first {
-		t.Errorf("the token is the same: %t; the devices are %q", b.cookie(app) == first, got)
+	b.http.Jar.SetCookies(mustParse(t, app), []*http.Cookie{{Name: client.DefaultCookieName, Path: "/", MaxAge: -1}})
+	if b.cookie(app) != "" {
+		t.Fatal("the cookie has not expired")
 	}
-	b.mustSee(app, "ada")
+	if got := b.get(app).buttons(); len(got) != 1 || b.cookie(app) == "" {
+		t.Errorf("there is a new cookie: %t; the devices are %q", b.cookie(app) != "", got)
+	}
 }
 
-func TestARenewalDoesNotUndoALogOut(t *testing.T) {
+func TestLoggingOutTheOthersKeepsThisDevice(t *testing.T) {
 	cluster := clienttest.New(t)
-	kq, issued := cluster.Client(client.Config{}), 0
-	app := (&instance{cluster: cluster, log: io.Discard, before: func(r *http.Request) {
-		if !strings.HasSuffix(r.URL.Path, "/Issue") {
-			return
-		}
-		if issued++; issued == 2 { // the renewal
-			if err := kq.RevokeUser(r.Context(), "ada"); err != nil {
-				t.Error(err)
-			}
-		}
-	}}).start(t)
-	b := newBrowser(t, chrome)
-	got := b.logIn(app, "ada", adasPassword) // which leads to the home page, and so to a renewal
-	if !strings.Contains(got.body, "You are logged out.") || b.cookie(app) != "" {
-		t.Errorf("the browser is still logged in:\n%s", got.body)
-	}
-	if sessions, err := kq.Sessions(t.Context(), "ada"); err != nil || len(sessions) > 0 {
-		t.Errorf("%v, %v", sessions, err)
-	}
+	app := start(t, cluster, io.Discard)
+	phone, laptop, unnamed := newBrowser(t, firefox), newBrowser(t, chrome), newBrowser(t, chrome)
+	phone.mustLogIn(app, "ada", adasPassword)
+	laptop.mustLogIn(app, "ada", adasPassword)
+	unnamed.setCookie(app, issue(t, cluster, audience))
+	phone.logOut(app, url.Values{"others": {"yes"}})
+	phone.mustSee(app, "ada")
+	laptop.mustSee(app, "")
+	unnamed.mustSee(app, "")
 }
 
 func TestATokenForAnotherServiceIsNotValidHere(t *testing.T) {
@@ -360,7 +353,7 @@ func TestATokenForAnotherServiceIsNotValidHere(t *testing.T) {
 
 func TestWithoutAClusterNobodyIsLetIn(t *testing.T) {
 	cluster := clienttest.New(t)
-	app := (&instance{cluster: cluster, log: io.Discard, renewAfter: time.Minute, timeout: time.Second}).start(t)
+	app := (&instance{cluster: cluster, log: io.Discard, timeout: time.Second}).start(t)
 	b := newBrowser(t, chrome)
 	b.mustLogIn(app, "ada", adasPassword)
 	cluster.Stop(0)
@@ -372,7 +365,7 @@ func TestWithoutAClusterNobodyIsLetIn(t *testing.T) {
 // A single node of three can verify tokens for a while, but cannot end sessions. The page must not say that it has.
 func TestALogOutThatFailsKeepsTheSession(t *testing.T) {
 	cluster := clienttest.NewCluster(t, 3)
-	app := (&instance{cluster: cluster, log: io.Discard, renewAfter: time.Minute, timeout: 2 * time.Second}).start(t)
+	app := (&instance{cluster: cluster, log: io.Discard, timeout: 2 * time.Second}).start(t)
 	b := newBrowser(t, chrome)
 	b.mustLogIn(app, "ada", adasPassword)
 	cluster.Stop(1)

@@ -39,6 +39,7 @@ func run(ctx context.Context, listen string, cluster client.Config, out, logs io
 		return fmt.Errorf("the client's settings, which are in KEYQUORUM_…: %w", err)
 	}
 	defer app.kq.Close()
+	app.stopping = ctx.Done()
 	listener, err := net.Listen("tcp", listen)
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)

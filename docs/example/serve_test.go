@@ -179,7 +179,10 @@ func secureNode(t *testing.T) (address, ca, token string) {
 	created, err := m.Services.Access.CreateAPIToken(operator, &v1.CreateAPITokenRequest{
 		Roles:        []v1.APIToken_Role{v1.APIToken_ISSUER, v1.APIToken_REVOKER, v1.APIToken_VERIFIER, v1.APIToken_VIEWER},
 		NeverExpires: true,
-		Limits:       &v1.APIToken_Limits{Users: []string{"ada", "bob"}, Audiences: []string{audience}, MaxTtl: durationpb.New(15 * time.Minute)},
+		Limits: &v1.APIToken_Limits{
+			Users: []string{"ada", "bob"}, Audiences: []string{audience},
+			MaxTtl: durationpb.New(15 * time.Minute), MaxSession: durationpb.New(720 * time.Hour),
+		},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -18,8 +18,9 @@ import (
 	"time"
 )
 
-// timeout is how long the browser, or a page, has for anything; far longer than it takes.
-const timeout = time.Minute
+// timeout is how long the browser, or a page, has for anything; far longer than it takes. It is shorter than a stream
+// of the example, so that a page that waits for a new stream or a free connection is too late.
+const timeout = 30 * time.Second
 
 // chromium is a headless one, spoken to by its DevTools protocol over a pair of pipes (--remote-debugging-pipe): JSON
 // messages, each ended by a zero byte. It ends when the pipes do, so none outlives a test, however that ends.

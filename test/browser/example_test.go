@@ -30,11 +30,8 @@ func TestLoggingInAndOutWithABrowser(t *testing.T) {
 	t.Setenv("KEYQUORUM_ADDR", node)
 	one, passwords := run(t, example, "--listen", "127.0.0.1:0")
 	two, _ := run(t, example, "--listen", "127.0.0.1:0")
-	ada := regexp.MustCompile(`as ada with the password (\S+),`).FindStringSubmatch(passwords)
-	if len(ada) != 2 {
-		t.Fatal("the example does not tell ada's password")
-	}
-	s := &story{chromium: launch(t, program), one: one, two: two, password: ada[1]}
+	s := &story{chromium: launch(t, program), one: one, two: two}
+	s.password, s.bobs = passwordOf(t, "ada", passwords), passwordOf(t, "bob", passwords)
 	s.owner = s.profile()
 	s.laptop, s.phone = s.open(s.owner), s.open(s.profile())
 	s.laptop.screen(1200, "light")
@@ -48,6 +45,8 @@ func TestLoggingInAndOutWithABrowser(t *testing.T) {
 		{"another site's form is refused", (*story).anotherSite},
 		{"the phone shows both devices, and logs out the laptop", (*story).logOutTheOther},
 		{"a stolen cookie is refused at both instances", (*story).stolenCookie},
+		{"an open page shows a new role", (*story).changeRole},
+		{"more tabs than connections learn of a logout", (*story).manyTabs},
 		{"the laptop logs out everywhere", (*story).logOutEverywhere},
 	} {
 		if !t.Run(chapter.name, func(t *testing.T) { chapter.tell(s.at(t)) }) {
@@ -63,6 +62,7 @@ type story struct {
 
 	one, two      string // the URLs of the instances
 	password      string // ada's at the first instance, as each makes its own
+	bobs          string // bob's password there
 	owner         string // the profile of the laptop
 	laptop, phone *tab
 	stolen        []map[string]any // the laptop's cookies
@@ -125,7 +125,6 @@ func (s *story) logOutTheOther() {
 	s.look(s.phone, "devices")
 	s.phone.click("[aria-label='Log out Chrome on Linux']")
 	s.phone.await("one device", "document.querySelectorAll('li').length === 1")
-	s.laptop.visit(s.one)
 	s.laptop.sees("You are logged out.")
 	s.look(s.laptop, "out")
 }
@@ -152,13 +151,65 @@ func (s *story) cookies() []map[string]any {
 	return got.Cookies
 }
 
+func (s *story) changeRole() {
+	bob := s.open(s.profile()).logIn(s.one, "bob", s.bobs)
+	bob.visit(s.two)
+	bob.sees("Your role is member.")
+	for _, role := range []string{"admin", "member"} {
+		s.phone.click("[name=role][value=" + role + "]")
+		s.phone.await("the new role", "document.querySelector('[aria-pressed=true]').value === '"+role+"'")
+		bob.sees("Your role is " + role + ".")
+	}
+	s.look(bob, "member")
+}
+
+func (s *story) manyTabs() {
+	s.laptop.logIn(s.one, "ada", s.password)
+	tabs := s.openTabs(7)
+	tabs[6].visit("about:blank") // it had the stream
+	s.phone.visit(s.two)
+	s.phone.click("[name=others]")
+	for _, b := range append(tabs[:6], s.laptop) {
+		b.sees("You are logged out.")
+	}
+	s.phone.await("one device", "document.querySelectorAll('li').length === 1")
+}
+
+// openTabs opens the home page in new tabs of the laptop.
+func (s *story) openTabs(count int) (tabs []*tab) {
+	s.t.Helper()
+	for range count {
+		b := s.open(s.owner)
+		b.visit(s.one)
+		b.sees("Hello, ada")
+		tabs = append(tabs, b)
+	}
+	return tabs
+}
+
+func (b *tab) logIn(instance, name, password string) *tab {
+	b.t.Helper()
+	b.visit(instance + "/login")
+	b.types(name, "Tab")
+	b.types(password, "Enter")
+	b.sees("Hello, " + name)
+	return b
+}
+
+// passwordOf finds a password in what the example has printed.
+func passwordOf(t *testing.T, name, printed string) string {
+	t.Helper()
+	found := regexp.MustCompile(`as ` + name + ` with (?:the password )?(\w+)`).FindStringSubmatch(printed)
+	if len(found) != 2 {
+		t.Fatalf("the example does not tell %s's password", name)
+	}
+	return found[1]
+}
+
 func (s *story) logOutEverywhere() {
-	s.laptop.types("ada", "Tab")
-	s.laptop.types(s.password, "Enter")
-	s.laptop.sees("Hello, ada")
+	s.laptop.logIn(s.one, "ada", s.password)
 	s.laptop.click("[name=everywhere]")
 	s.laptop.sees("You are logged out.")
-	s.phone.visit(s.one)
 	s.phone.sees("You are logged out.")
 }
 

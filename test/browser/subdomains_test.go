@@ -26,7 +26,7 @@ func TestSubdomainsShareALogin(t *testing.T) {
 	if program == "" {
 		t.Skipf("%s names no browser: `make browser-test` runs this with Chromium", browserVariable)
 	}
-	keyquorum := build(t, "./cmd/keyquorum")
+	keyquorum := e2e.Binary(t)
 	for name, serve := range map[string]func(site, *testing.T){
 		"Go middleware": site.serveGo, "nginx, gateway and Python": site.servePython,
 	} {
