@@ -3,10 +3,12 @@ package server_test
 import (
 	"archive/zip"
 	"context"
+	"encoding/base64"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -63,6 +65,10 @@ func TestDataDirectoriesOfReleasedFormatsOpenWhole(t *testing.T) {
 				if v.Format() != format || v.Settings().DefaultTTL != 2*time.Hour || len(v.APITokens()) != 2 {
 					t.Errorf("format %d, %d API tokens, settings %+v", v.Format(), len(v.APITokens()), v.Settings())
 				}
+				if format >= 2 {
+					checkStoredLogins(t, v)
+					checkRefreshTokens(ctx, t, s, read("refreshable"), read("ended"))
+				}
 				if _, err := s.Services.Tokens.Issue(ctx, &v1.IssueRequest{User: "carol"}); err != nil {
 					t.Error(err)
 				}
@@ -71,6 +77,50 @@ func TestDataDirectoriesOfReleasedFormatsOpenWhole(t *testing.T) {
 				t.Errorf("the audit file was not continued:\n%s", added)
 			}
 		})
+	}
+}
+
+// checkStoredLogins checks ada's sessions, which are in the snapshot, and bob's, which are in the log.
+func checkStoredLogins(t *testing.T, v *fsm.View) {
+	t.Helper()
+	if s := v.Settings(); s.MaxSession != 240*time.Hour || s.SessionsPerUser != 50 || !v.Adopting() {
+		t.Errorf("adopting: %t; settings %+v", v.Adopting(), s)
+	}
+	for _, user := range []string{"ada-", "bob-"} {
+		if v.Label(user+"labelled", "") != "Desk" || !v.Marked(user+"gone") || v.Marked(user+"adopted") {
+			t.Errorf("%s: a label, or a mark against adoption, is wrong", user)
+		}
+	}
+	for _, s := range v.SessionsAfter("", "", v.SessionCount()) {
+		_, kind, _ := strings.Cut(s.User(), "-")
+		state, refreshes := v.RefreshState(s.User(), s.ID())
+		if label := v.Label(s.User(), s.ID()); kind == "gone" || refreshes != (label == "Tablet") ||
+			s.Dormant() != (kind == "dormant") || state.Adopted != (kind == "adopted") {
+			t.Errorf("%s: label %q, dormant %t, adopted %t", s.User(), label, s.Dormant(), state.Adopted)
+		}
+	}
+}
+
+func checkRefreshTokens(ctx context.Context, t *testing.T, s *server.Server, refreshable, ended string) {
+	t.Helper()
+	tokens := regexp.MustCompile(`\bkqr_[\w-]+`).FindAllString(refreshable+ended, -1)
+	if len(tokens) != 12 {
+		t.Errorf("the archive has %d refresh tokens", len(tokens))
+	}
+	for i, token := range tokens {
+		res, err := s.Services.Logins.Refresh(ctx, &v1.RefreshRequest{RefreshToken: token})
+		refusal, refused := errors.AsType[*fsm.Refusal](err)
+		if strings.Contains(ended, token) != (err != nil) ||
+			err != nil && (!refused || refusal.Code != fsm.CodeSessionEnded) {
+			t.Errorf("refresh token %d: %v", i+1, err)
+		}
+		if err != nil {
+			continue
+		}
+		claims, _ := base64.RawURLEncoding.DecodeString(strings.Split(res.GetToken(), ".")[1])
+		if !strings.Contains(string(claims), `"role":"admin"`) {
+			t.Errorf("refresh token %d gives the claims %s", i+1, claims)
+		}
 	}
 }
 
