@@ -47,6 +47,7 @@ var checks = []func(context.Context, *run) []judge.Violation{
 	checkTokens,
 	compareAudit,
 	checkLimits,
+	checkBrowsers,
 }
 
 // checkTokens checks P1 to P5.
@@ -126,6 +127,7 @@ type caller struct {
 // load calls the cluster until the context ends.
 func (r *run) load(ctx context.Context) (wait func()) {
 	var all sync.WaitGroup
+	r.browse(ctx, &all)
 	for pair := range callers / 2 {
 		all.Go(func() {
 			for life := 0; ctx.Err() == nil; life++ {
@@ -283,7 +285,7 @@ func (c *caller) logOutEverywhere(ctx context.Context) {
 
 // logOutEverybody ends all sessions of all users, if the cluster has no others than those of this run.
 func (c *caller) logOutEverybody(ctx context.Context) {
-	if old, ok := c.user.pick(); ok && c.run.own {
+	if old, ok := c.user.pick(); ok && c.run.own && !c.run.sparesBrowsers() {
 		c.revoke(ctx, c.run.history.Begin(judge.RevokeEverybody, ""), old, nil)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/audit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/chaos/report"
+	"github.com/keyquorum/keyquorum/test/internal/browsers"
 	"github.com/keyquorum/keyquorum/test/judge"
 )
 
@@ -47,6 +48,7 @@ type run struct {
 	head audit.Head
 	// intruder tries what its credential does not allow.
 	intruder intruder
+	browsers []*browsers.Browser
 	report   report.Report
 
 	mu    sync.Mutex
@@ -344,6 +346,9 @@ func (r *run) insist(ctx context.Context, call func() *judge.Op) {
 func (r *run) forget(ctx context.Context) {
 	if _, err := r.app.RevokeAPIToken(ctx, &v1.RevokeAPITokenRequest{Id: r.intruder.id}); err != nil {
 		r.view.say("the API token %s is left, revoke it by hand: %v", r.intruder.id, err)
+	}
+	for i := range r.browsers {
+		r.note(&user{name: r.browserUser(i)})
 	}
 	r.view.say("ending the sessions of %d users", len(r.users))
 	for _, u := range r.users {

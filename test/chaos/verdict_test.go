@@ -33,7 +33,7 @@ func TestFinish(t *testing.T) {
 	if first, second := r.report.Faults[0].VerifiesMissing, r.report.Faults[1].VerifiesMissing; first != 2*time.Second || second != 9*time.Second {
 		t.Errorf("missing %v and %v: an outage belongs to the latest fault", first, second)
 	}
-	if r.report.Unchecked["P6"] == "" || r.report.Unchecked["P8"] == "" {
+	if r.report.Unchecked["P6"] == "" || r.report.Unchecked["P8"] == "" || r.report.Unchecked["P11"] == "" {
 		t.Errorf("not checked: %v", r.report.Unchecked)
 	}
 }

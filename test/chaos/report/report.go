@@ -24,6 +24,8 @@ type Report struct {
 	Violations []Violation
 	// Unchecked has the promises that could not be checked, by their ID, with the reason.
 	Unchecked map[string]string
+	// Reached says how much of a promise the run has exercised, by its ID.
+	Reached map[string]string `json:",omitempty"`
 	// Calls has the counts and latencies of all calls, by second.
 	Calls []Second
 }
