@@ -98,10 +98,12 @@ func TestACaptureHoldsNoSecret(t *testing.T) {
 type story struct {
 	c       *e2e.Cluster
 	secrets *secrets
-	tokens  []string // of users
-	api     []string // of callers
-	copies  string   // copies of data directories during the run
-	printed []byte   // output of the command line
+	tokens  []string    // of users
+	refresh []string    // of users
+	logins  []fsm.Login // in the log
+	api     []string    // of callers
+	copies  string      // copies of data directories during the run
+	printed []byte      // output of the command line
 }
 
 func (s *story) tell(t *testing.T) {
@@ -109,6 +111,7 @@ func (s *story) tell(t *testing.T) {
 	api := s.c.Client()
 	s.work(t, api)
 	s.apiTokens(t, api)
+	s.logIn(t)
 	s.expiry(t, api)
 	s.behind(t, api)
 	s.rotateMaster(t, api)
@@ -120,6 +123,7 @@ func (s *story) tell(t *testing.T) {
 	for _, n := range s.c.Nodes {
 		n.AwaitReady()
 	}
+	s.refreshAndLogOut(t)
 	s.cli(t, "audit")
 	s.cli(t, "status")
 	if res, err := api.AuditList(t.Context(), &v1.AuditServiceListRequest{}); err != nil || len(res.GetRecords()) == 0 { // they are on the wire then
@@ -418,6 +422,7 @@ func (s *story) userKeys(t *testing.T) [][]byte {
 		all[string(key.Bytes())] = true
 	}
 	logged := s.logged(t, open)
+	s.knowsLogins(t, keyring)
 	for _, n := range s.c.Nodes[1:] {
 		f, err := os.Open(newestSnapshot(t, n).file)
 		if err != nil {
@@ -432,7 +437,7 @@ func (s *story) userKeys(t *testing.T) [][]byte {
 		}
 		for _, one := range view.SessionsAfter("", "", view.SessionCount()) {
 			for _, k := range []*fsm.Key{&one.Active, one.Old} {
-				if k != nil {
+				if k != nil && !one.Dormant() {
 					open(one.User(), k.ID.Random, k.Sealed)
 				}
 			}
@@ -489,23 +494,35 @@ func (s *story) logged(t *testing.T, open func(subject string, random uint64, se
 			t.Fatal(err)
 		}
 		for _, command := range entry.Commands {
-			switch op := command.Op.(type) {
-			case fsm.Issue:
-				take(op.User, op.Candidate)
-			case fsm.Rotate:
-				take(op.User, &op.Candidate)
-			case fsm.Expire:
-				for _, item := range op.Items {
-					take(item.User, item.Candidate)
-				}
-			case fsm.Rewrap:
-				for _, item := range op.Items {
-					take(item.User, &fsm.Candidate{Random: item.Key.Random, Sealed: item.Sealed})
-				}
-			}
+			s.takeKeys(command.Op, take)
 		}
 	}
 	return len(seen)
+}
+
+// takeKeys calls take with each signing key in an operation, and keeps the logins for their secrets.
+func (s *story) takeKeys(op fsm.Op, take func(user string, c *fsm.Candidate)) {
+	switch op := op.(type) {
+	case fsm.Issue:
+		take(op.User, op.Candidate)
+	case fsm.Login:
+		take(op.User, &op.Candidate)
+		s.logins = append(s.logins, op)
+	case fsm.Refresh:
+		take(op.User, op.Candidate)
+	case fsm.Rotate:
+		take(op.User, &op.Candidate)
+	case fsm.Expire:
+		for _, item := range op.Items {
+			take(item.User, item.Candidate)
+		}
+	case fsm.Rewrap:
+		for _, item := range op.Items {
+			if !slices.ContainsFunc(s.logins, func(l fsm.Login) bool { return l.Secret.Random == item.Key.Random }) {
+				take(item.User, &fsm.Candidate{Random: item.Key.Random, Sealed: item.Sealed})
+			}
+		}
+	}
 }
 
 // checkSigned checks that the decrypted keys are those with which the tokens are signed.
