@@ -16,6 +16,8 @@ import (
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
+const gatewaySecret = "the-secret-of-the-gateway"
+
 // generation is the command line, a gateway and a Go service of one commit, all connected to a cluster.
 type generation struct {
 	binary       string
@@ -39,7 +41,11 @@ func startGeneration(t *testing.T, c *e2e.Cluster, checkout, binary string) *gen
 	for name, value := range c.Env() {
 		g.env = append(g.env, name+"="+value)
 	}
-	g.app, g.gateway = g.serve(t, app), g.serve(t, binary, "gateway", "--listen")
+	secret := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(secret, []byte(gatewaySecret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	g.app, g.gateway = g.serve(t, app), g.serve(t, binary, "gateway", "--secret-file", secret, "--listen")
 	return g
 }
 

@@ -203,12 +203,13 @@ func testRunbook(t *testing.T, keepSessions bool) {
 		e2e.Await(t, "cache hits", func() bool { expect(token, true); return app.Stats().Hits > hits+5 })
 		return token
 	}
-	early := cachedLogin("early")
+	logins, early := d.logInForWeeks(), cachedLogin("early")
 	survivor, visits := d.wipeUnderLoad(app)
 	cutoff := d.followRunbook(survivor, kept, keepSessions)
 
 	late := cachedLogin("late")
 	expect(early, keepSessions)
+	d.checkRefreshTokens(app, logins, keepSessions)
 	checked := 0
 	for _, v := range visits {
 		if !keepSessions || v.confirmed.Before(cutoff) {

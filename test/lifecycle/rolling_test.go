@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -40,12 +41,19 @@ func TestRollingUpgradeFrom69070c3(t *testing.T) {
 	r.load = e2e.StartLoad(t, 6, r.logInAndOut)
 	last := r.Nodes[2]
 
+	r.newFeaturesAreRefused()
 	r.roll("forward", r.current, r.Nodes[:2]...)
+	e2e.Await(t, "the old node to lead", func() bool {
+		r.Leader().API().TransferLeadership(t.Context(), &v1.TransferLeadershipRequest{Node: last.Name})
+		return r.Leader() == last
+	})
+	r.newFeaturesAreRefused()
 	r.catchUpBySnapshot(last)
 	if _, err := r.current.do(t.Context(), "upgrade"); err == nil || !strings.Contains(err.Error(), last.Name) {
 		t.Fatalf("upgrade must be refused because of %s: %v", last.Name, err)
 	}
 	r.roll("forward", r.current, last)
+	r.newFeaturesAreRefused()
 	r.roll("back", r.old, r.Nodes...)
 	r.roll("forward again", r.current, r.Nodes...)
 
@@ -59,12 +67,14 @@ func TestRollingUpgradeFrom69070c3(t *testing.T) {
 		cancel()
 	}
 	r.must(r.current, "upgrade")
+	r.newFeaturesWork()
 	r.roll("upgraded", r.current, r.Leader())
 	if status := r.must(r.current, "status"); strings.Contains(status, "keyquorum upgrade") {
 		t.Errorf("status still advises the upgrade:\n%s", status)
 	}
 	r.must(r.old, "status")
 	r.load.Stop()
+	r.oldCallersLogOut()
 
 	// Going back is now refused, and harms nothing.
 	last.Terminate()
@@ -107,21 +117,23 @@ func (r *rollout) logInAndOut(ctx context.Context, caller, _ int) error {
 	if err != nil {
 		return err
 	}
-	expect := func(status int) error {
-		for _, s := range []httpService{r.old.app, r.old.gateway, r.current.app, r.current.gateway} {
-			if _, err := s.post(ctx, "/auth", token, status); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if err := expect(http.StatusOK); err != nil {
+	if err := r.authenticate(ctx, token, http.StatusOK); err != nil {
 		return err
 	}
 	if _, err := do(ctx, "revoke", user); err != nil {
 		return err
 	}
-	return expect(http.StatusUnauthorized)
+	return r.authenticate(ctx, token, http.StatusUnauthorized)
+}
+
+// authenticate fails unless all services and gateways answer a token with the status.
+func (r *rollout) authenticate(ctx context.Context, token string, status int) error {
+	for _, s := range []httpService{r.old.app, r.old.gateway, r.current.app, r.current.gateway} {
+		if _, err := s.post(ctx, "/auth", token, status); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // roll restarts one node after another with a build.

@@ -29,6 +29,11 @@ func main() {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
 	})
+	http.HandleFunc("/revoke/{user}/{session}", func(w http.ResponseWriter, r *http.Request) {
+		if err := kq.RevokeSession(r.Context(), r.PathValue("user"), r.PathValue("session")); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+	})
 	http.Handle("/auth", kq.Require(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	log.Print(http.ListenAndServe(os.Args[1], nil))
 }

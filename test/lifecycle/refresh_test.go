@@ -1,0 +1,167 @@
+//go:build lifecycle && unix
+
+package lifecycle
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/test/e2e"
+)
+
+// login is what "issue --refresh --json" prints.
+type login struct{ Token, RefreshToken string }
+
+func parseLogin(t testing.TB, printed string) (l login) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(printed), &l); err != nil || l.RefreshToken == "" {
+		t.Fatalf("no refresh token in %s: %v", printed, err)
+	}
+	return l
+}
+
+func awaitDormant(t testing.TB, c *e2e.Cluster, user string) {
+	t.Helper()
+	e2e.Await(t, "the session of "+user+" to lose its keys", func() bool {
+		res, _ := c.Leader().API().ListSessions(t.Context(), &v1.SessionServiceListRequest{PageSize: 1000})
+		return slices.ContainsFunc(res.GetSessions(), func(s *v1.Session) bool {
+			return s.GetUser() == user && s.GetKeyId() == ""
+		})
+	})
+}
+
+// needFormat2 has a command for each feature that 69070c3 lacks.
+var needFormat2 = []string{
+	"issue ada --session phone --refresh",
+	"issue ada --session laptop --label Laptop",
+	`set-claims ada --claims {"role":"admin"}`,
+	"revoke ada --except phone",
+	"settings max-session=240h",
+	"settings sessions-per-user=50",
+	"settings adopt-until=" + time.Now().Add(time.Hour).UTC().Format(time.RFC3339),
+	"api-token create --ttl 1h --role refresher",
+	"api-token create --ttl 1h --role issuer --max-session 24h",
+}
+
+func (r *rollout) newFeaturesAreRefused() {
+	r.t.Helper()
+	for _, line := range needFormat2 {
+		_, err := r.current.do(r.t.Context(), strings.Fields(line)...)
+		if err == nil || !strings.Contains(strings.Join(strings.Fields(err.Error()), " "), "keyquorum upgrade") {
+			r.t.Errorf("%s must fail, and name the command: %v", line, err)
+		}
+	}
+}
+
+func (r *rollout) newFeaturesWork() {
+	for _, line := range needFormat2 {
+		r.must(r.current, strings.Fields(line)...)
+	}
+	if list := r.must(r.old, "sessions", "ada"); !strings.Contains(list, "phone") || strings.Contains(list, "laptop") {
+		r.t.Errorf("the old command line lists: %s", list)
+	}
+	ada := r.logIn("ada", "1h")
+	r.expect(ada.Token, http.StatusOK)
+	r.must(r.current, "set-claims", "ada", "--claims", `{"role":"demoted"}`)
+	r.expect(ada.Token, http.StatusUnauthorized)
+	token, err := r.refresh(ada)
+	r.check(err)
+	r.expect(token, http.StatusOK)
+	if said := r.must(r.old, "verify", token); !strings.Contains(said, "demoted") {
+		r.t.Errorf("the old command line does not show the new claims: %s", said)
+	}
+}
+
+// oldCallersLogOut ends an active and a dormant session in each way that 69070c3 has.
+func (r *rollout) oldCallersLogOut() {
+	for way, logOut := range map[string]func(user string, l login){
+		"command": func(user string, _ login) { r.must(r.old, "revoke", user, "--session", "phone") },
+		"client": func(user string, _ login) {
+			_, err := r.old.app.do(r.t.Context(), "revoke", user, "phone")
+			r.check(err)
+		},
+		"gateway-access":  func(_ string, l login) { r.revokeAtOldGateway(l.Token) },
+		"gateway-refresh": func(_ string, l login) { r.revokeAtOldGateway(l.RefreshToken) },
+	} {
+		active, dormant := r.logIn(way, "1h"), r.logIn(way+"-dormant", "1s")
+		r.expect(active.Token, http.StatusOK)
+		r.must(r.old, "verify", active.Token)
+		awaitDormant(r.t, r.Cluster, way+"-dormant")
+		r.must(r.old, "sessions", way+"-dormant")
+		for user, l := range map[string]login{way: active, way + "-dormant": dormant} {
+			logOut(user, l)
+			r.expect(l.Token, http.StatusUnauthorized)
+			if _, err := r.refresh(l); !errors.Is(err, rpcclient.ErrConflict) {
+				r.t.Errorf("%s: a refresh after the logout: %v", user, err)
+			}
+		}
+	}
+}
+
+func (r *rollout) logIn(user, ttl string) login {
+	r.t.Helper()
+	return parseLogin(r.t, r.must(r.current, "issue", user, "--session=phone", "--refresh", "--json", "--ttl", ttl))
+}
+
+func (r *rollout) refresh(l login) (accessToken string, err error) {
+	res, err := r.Client().Refresh(r.t.Context(), &v1.RefreshRequest{RefreshToken: l.RefreshToken})
+	return res.GetToken(), err
+}
+
+func (r *rollout) revokeAtOldGateway(token string) {
+	form := url.Values{"token": {token}, "client_id": {"shop"}, "client_secret": {gatewaySecret}}
+	res, err := http.PostForm(string(r.old.gateway)+"/revoke", form)
+	r.check(err)
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		r.t.Errorf("the old gateway's /revoke: %s", res.Status)
+	}
+}
+
+func (r *rollout) expect(token string, status int) {
+	r.t.Helper()
+	r.check(r.authenticate(r.t.Context(), token, status))
+}
+
+func (r *rollout) check(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// logInForWeeks begins sessions that can refresh, and returns them by user.
+func (d *disaster) logInForWeeks() map[string]login {
+	logins := make(map[string]login)
+	for user, ttl := range map[string]string{"active": "1h", "dormant": "5s", "revoked": "1h"} {
+		const issue = `keyquorum issue --refresh --json --claims '{"role":"admin"}' --ttl `
+		logins[user] = parseLogin(d.t, d.sh(issue+ttl+" "+user))
+	}
+	d.sh("keyquorum revoke revoked")
+	awaitDormant(d.t, d.Cluster, "dormant")
+	return logins
+}
+
+func (d *disaster) checkRefreshTokens(app *client.Client, logins map[string]login, keepSessions bool) {
+	for user, l := range logins {
+		switch token, err := app.Refresh(d.t.Context(), l.RefreshToken); {
+		case !keepSessions || user == "revoked":
+			if !errors.Is(err, client.ErrInvalidToken) {
+				d.t.Errorf("the %s session must be gone: %v", user, err)
+			}
+		case err != nil:
+			d.t.Errorf("the %s session: %v", user, err)
+		case !strings.Contains(d.sh("keyquorum verify "+token.Reveal()), "admin"):
+			d.t.Errorf("the %s session has lost its claims", user)
+		}
+	}
+}
