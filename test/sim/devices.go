@@ -28,8 +28,8 @@ type devices struct {
 	phone, laptop *v1.LoginResponse
 }
 
-// logout is a refused refresh, which only a RevokeEverybody can excuse.
-type logout struct {
+// suspicion is a violation, unless a RevokeEverybody can have ended the session.
+type suspicion struct {
 	text           string
 	login, noticed time.Time
 }
@@ -140,13 +140,18 @@ func (d *devices) adopt(ctx context.Context) {
 // stays refreshes a session that must go on, and returns the access token; empty if the call fails.
 func (d *devices) stays(ctx context.Context, change string, login *v1.LoginResponse) string {
 	res, err := d.Refresh(ctx, &v1.RefreshRequest{RefreshToken: login.GetRefreshToken()})
-	if w := d.world; outcomeOf(err) == judge.Conflict {
-		text := fmt.Sprintf("%v: P11: %s logged out the %s of %s: %v", w.at(), change, login.GetSession(), d.user, err)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.logouts = append(w.logouts, logout{text, d.began, time.Now()})
+	if outcomeOf(err) == judge.Conflict {
+		d.suspect("P11: %s logged out the %s of %s: %v", change, login.GetSession(), d.user, err)
 	}
 	return res.GetToken()
+}
+
+func (d *devices) suspect(format string, args ...any) {
+	w := d.world
+	text := fmt.Sprintf("%v: ", w.at()) + fmt.Sprintf(format, args...)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.suspicions = append(w.suspicions, suspicion{text, d.began, time.Now()})
 }
 
 func (d *devices) checkLaptopEnded(ctx context.Context, change string) {
@@ -160,8 +165,12 @@ func (d *devices) checkFinal(change, token string) {
 	d.world.mu.Lock()
 	d.world.finality[change]++
 	d.world.mu.Unlock()
+	report := d.world.violation
+	if change == "Login" { // it waits only if it replaces a session, not for a revocation that came first
+		report = d.suspect
+	}
 	if by := d.world.acceptors(token); len(by) > 0 {
-		d.world.violation("P2: %v accept an old token of %s after %s has returned", by, d.user, change)
+		report("P2: %v accept an old token of %s after %s has returned", by, d.user, change)
 	}
 }
 

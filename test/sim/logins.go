@@ -164,9 +164,9 @@ func (w *World) checkLogins(r *Report) {
 	for _, v := range violations {
 		r.Violations = append(r.Violations, v.String())
 	}
-	for _, l := range w.logouts {
-		if !browsers.Excused(excuses, l.login, l.noticed) {
-			r.Violations = append(r.Violations, l.text)
+	for _, s := range w.suspicions {
+		if !browsers.Excused(excuses, s.login, s.noticed) {
+			r.Violations = append(r.Violations, s.text)
 		}
 	}
 }

@@ -64,7 +64,7 @@ type World struct {
 
 	mu         sync.Mutex
 	violations []string
-	logouts    []logout
+	suspicions []suspicion
 	finality   map[string]int
 	notes      []string
 	bites      map[Fault]int
