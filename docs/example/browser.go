@@ -29,7 +29,8 @@ var (
 	//go:embed pages.html style.css events.js
 	files embed.FS
 
-	pages = template.Must(template.New("").Funcs(template.FuncMap{"device": deviceName, "ago": ago}).ParseFS(files, "pages.html"))
+	funcs = template.FuncMap{"device": deviceName, "ago": ago}
+	pages = template.Must(template.New("").Funcs(funcs).ParseFS(files, "pages.html"))
 )
 
 type logInPage struct {
