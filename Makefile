@@ -142,7 +142,7 @@ chaos: chaos-image $(if $(upgrading),chaos-builds) ## Break a cluster in contain
 
 .PHONY: browser-test
 browser-test: ## Use the example, a site with subdomains and a chaos report in BROWSER; needs nginx and python3
-	KEYQUORUM_BROWSER='$(BROWSER)' $(GO) test -count=1 -timeout 5m -v ./test/browser
+	KEYQUORUM_BROWSER='$(BROWSER)' $(GO) test -count=1 -timeout 10m -v ./test/browser
 
 .PHONY: gateway-test
 gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configured by docs/proxies

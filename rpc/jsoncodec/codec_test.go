@@ -140,8 +140,8 @@ func TestRefusals(t *testing.T) {
 		into       proto.Message
 		want       string
 	}{
-		{"misspelt field", `{"user":"a", "audiense":["x"]}`, &v1.IssueRequest{}, `audiense: unknown field: there are user, session, ttl, audience, claims, renewsKeyId (line 1, column 14)`},
-		{"second line", "{\"user\":\"a\",\n  \"tttl\":1}", &v1.IssueRequest{}, `tttl: unknown field: there are user, session, ttl, audience, claims, renewsKeyId (line 2, column 3)`},
+		{"misspelt field", `{"user":"a", "audiense":["x"]}`, &v1.IssueRequest{}, `audiense: unknown field: there are user, session, ttl, audience, claims, renewsKeyId, label (line 1, column 14)`},
+		{"second line", "{\"user\":\"a\",\n  \"tttl\":1}", &v1.IssueRequest{}, `tttl: unknown field: there are user, session, ttl, audience, claims, renewsKeyId, label (line 2, column 3)`},
 		{"snake case", `{"page_size":1}`, &v1.SessionServiceListRequest{}, `page_size: unknown field: it is spelled "pageSize" (line 1, column 2)`},
 		{"other case", `{"User":"a"}`, &v1.SessionsRequest{}, `User: unknown field: it is spelled "user" (line 1, column 2)`},
 		{"nested field", `{"settings":{"min_ttl":"1s"}}`, &v1.InitRequest{}, `settings.min_ttl: unknown field: it is spelled "minTtl" (line 1, column 14)`},

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -118,7 +119,12 @@ func (e elsewhere) settings(t *testing.T, dir string) {
 // foreground runs commands and returns their output. It fails the test if one of them fails.
 func foreground(t *testing.T, dir, commands string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
+	return foregroundFor(t, e2e.Timeout, dir, commands)
+}
+
+func foregroundFor(t *testing.T, limit time.Duration, dir, commands string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-e", "-x", "-c", commands)
 	cmd.Dir = dir

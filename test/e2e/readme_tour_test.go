@@ -125,6 +125,8 @@ func TestTheFirstServiceWorks(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(o.blocks(document, heading, "go", 1)[0]), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	// Compiling can take minutes on a busy machine, and must not count as the service's start.
+	foregroundFor(t, 5*e2e.Timeout, dir, offline+strings.Replace(commands[1], "go run", "go run -exec true", 1))
 	background(t, dir, offline+commands[1])
 	o.await("http://" + o.shop + "/cart")
 	said := foreground(t, dir, commands[2])

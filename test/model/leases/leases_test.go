@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"sync"
+	"strings"
 	"testing"
 
 	"github.com/keyquorum/keyquorum/test/model/explore"
@@ -157,9 +158,10 @@ func TestDocumentHasEachRule(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	section, _, _ := strings.Cut(string(text), "\n## Watches") // their rules are simulated instead
 	var documented, all []string
-	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\|").FindAllSubmatch(text, -1) {
-		documented = append(documented, string(m[1]))
+	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\|").FindAllStringSubmatch(section, -1) {
+		documented = append(documented, m[1])
 	}
 	for _, rule := range Rules() {
 		all = append(all, rule.String())
