@@ -4,8 +4,8 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"sync"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/keyquorum/keyquorum/test/model/explore"
