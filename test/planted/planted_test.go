@@ -31,7 +31,8 @@ const (
 	most = 150
 	// control is how many of the seeds are run without the fault too.
 	control = 3
-	// timeout limits one seed, in real time.
+	// timeout limits one seed with a fault, in real time, so that the search goes on after a world that is stuck.
+	// Without a fault, the simulation's own limit applies.
 	timeout = 45 * time.Second
 )
 
@@ -197,12 +198,15 @@ func TestSeedsWith(t *testing.T) {
 	if _, err := fmt.Sscan(os.Getenv("KEYQUORUM_PLANTED_SEEDS"), &f, &from, &last); err != nil {
 		t.Skip("it is for TestPlanted to start")
 	}
-	watchdog := time.AfterFunc(timeout, tooLong)
 	c := catch{Seeds: last}
 	for seed := from; seed <= last; seed++ {
 		fmt.Printf("seed %d\n", seed)
-		watchdog.Reset(timeout)
+		watchdog := time.AfterFunc(timeout, tooLong)
+		if os.Getenv("KEYQUORUM_FAULT") == "" {
+			watchdog.Stop()
+		}
 		r := sim.Run(t, seed, options[f])
+		watchdog.Stop()
 		if by := checks(r.Violations); len(by) > 0 {
 			c = catch{By: by, Seeds: seed, Story: r.Story()}
 			break
