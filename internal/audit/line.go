@@ -2,10 +2,13 @@ package audit
 
 import (
 	"bytes"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"strconv"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/strictjson"
 )
 
 // line is an entry as a line of JSON.
@@ -31,24 +34,62 @@ type line struct {
 
 const timeFormat = "2006-01-02T15:04:05.000Z"
 
-// AppendLine appends an entry's line to b, with a line feed.
+// AppendLine appends an entry's line to b, with a line feed. The bytes are those that encoding/json writes for a line.
+// It would take a tenth of a busy node's processor time.
 func AppendLine(b []byte, e *Entry) ([]byte, error) {
-	l := line{
-		Sequence: e.Sequence, Position: e.Position, Kind: e.Kind, Subject: e.Subject, Session: e.Session, Keys: e.Keys,
-		KeyID: e.KeyID, Previous: e.PreviousKeyID, Reason: e.Reason, Actor: e.Actor, Source: e.Source, Node: e.Node,
-		TokenID: e.TokenID, Changes: e.Changes, Hash: e.Hash,
-	}
+	b = strconv.AppendUint(append(b, `{"sequence":`...), e.Sequence, 10)
 	if e.Time != 0 {
-		l.Time = time.UnixMilli(e.Time).UTC().Format(timeFormat)
+		b = appendMillis(append(b, `,"time":"`...), e.Time)
 	}
+	b = strconv.AppendUint(append(b, `,"position":`...), e.Position, 10)
+	b = appendString(append(b, `,"kind":`...), string(e.Kind))
+	b = appendMember(b, `,"subject":`, e.Subject)
+	b = appendMember(b, `,"session":`, e.Session)
+	if e.Keys != 0 {
+		b = strconv.AppendUint(append(b, `,"keys":`...), e.Keys, 10)
+	}
+	b = appendMember(b, `,"keyId":`, e.KeyID)
+	b = appendMember(b, `,"previousKeyId":`, e.PreviousKeyID)
+	b = appendMember(b, `,"reason":`, string(e.Reason))
+	b = appendMember(b, `,"actor":`, e.Actor)
+	b = appendMember(b, `,"source":`, e.Source)
+	b = appendMember(b, `,"node":`, e.Node)
+	b = appendMember(b, `,"tokenId":`, e.TokenID)
 	if e.Expires != 0 {
-		l.Expires = time.Unix(e.Expires, 0).UTC().Format(time.RFC3339)
+		b = append(time.Unix(e.Expires, 0).UTC().AppendFormat(append(b, `,"expiresAt":"`...), time.RFC3339), '"')
 	}
-	text, err := json.Marshal(&l)
-	if err != nil {
-		return b, err
+	if len(e.Changes) > 0 {
+		changes, err := json.Marshal(e.Changes)
+		if err != nil {
+			return nil, err
+		}
+		b = append(append(b, `,"changes":`...), changes...)
 	}
-	return append(append(b, text...), '\n'), nil
+	return append(hex.AppendEncode(append(b, `,"hash":"`...), e.Hash[:]), "\"}\n"...), nil
+}
+
+// appendMillis appends a time in timeFormat, and a quote. Package time has a fast path only for RFC 3339.
+func appendMillis(b []byte, unixMilli int64) []byte {
+	t := time.UnixMilli(unixMilli).UTC()
+	b = t.AppendFormat(b, time.RFC3339)
+	ms := t.Nanosecond() / 1e6
+	return append(b[:len(b)-1], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z', '"')
+}
+
+// appendMember appends a name and a text, unless that is empty.
+func appendMember(b []byte, name, text string) []byte {
+	if text == "" {
+		return b
+	}
+	return appendString(append(b, name...), text)
+}
+
+func appendString(b []byte, s string) []byte {
+	if strictjson.IsPlain(s) {
+		return append(append(append(b, '"'), s...), '"')
+	}
+	quoted, _ := json.Marshal(s) // it cannot fail
+	return append(b, quoted...)
 }
 
 var errLine = errors.New("not a line of an audit file as it was written")

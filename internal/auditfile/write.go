@@ -12,6 +12,9 @@ import (
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
+// usualLine is a little more than the length of most lines.
+const usualLine = 384
+
 // Append stores entries that follow the head before them without a gap. It skips those that are stored already. If others are
 // missing before them, it starts a new file. If it fails, none of them is stored, and the caller can try again.
 func (s *Store) Append(before audit.Head, entries []audit.Entry) error {
@@ -31,7 +34,7 @@ func (s *Store) Append(before audit.Head, entries []audit.Entry) error {
 		return s.start(before, entries)
 	}
 	g := &s.segments[len(s.segments)-1]
-	text, err := lines(nil, entries)
+	text, err := lines(make([]byte, 0, len(entries)*usualLine), entries)
 	if err == nil {
 		err = s.write(g.path, g.size, text)
 	}

@@ -19,6 +19,7 @@ func TestATextIsNeverPrinted(t *testing.T) {
 	for name, v := range map[string]any{
 		"value": text, "pointer": &text, "field": struct{ t secret.Text }{text}, "pointer in a field": struct{ t *secret.Text }{&text},
 		"map": map[string]secret.Text{"a": text}, "error": fmt.Errorf("failed with %v", text),
+		"ref": secret.NewRef(word), "ref in a field": &struct{ r secret.Ref }{secret.NewRef(word)},
 	} {
 		var shown strings.Builder
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%X", "%d"} {
@@ -51,7 +52,7 @@ func TestTextEqual(t *testing.T) {
 
 // Types with secrets cannot be compared with ==, which stops at the first difference. The compiler refuses it.
 func TestSecretsAreNotComparable(t *testing.T) {
-	for _, v := range []any{secret.Key{}, secret.Text{}} {
+	for _, v := range []any{secret.Key{}, secret.Text{}, secret.Ref{}} {
 		if reflect.TypeOf(v).Comparable() {
 			t.Errorf("%T can be compared with ==", v)
 		}

@@ -84,3 +84,21 @@ func hexEscape(t string) (rune, bool) {
 	n, err := strconv.ParseUint(t[2:6], 16, 16)
 	return rune(n), err == nil
 }
+
+// IsPlain reports whether encoding/json writes s between quotes as it is, whatever its options. It returns
+// false for anything but ASCII.
+func IsPlain(s string) bool {
+	for i := range len(s) {
+		if !plain[s[i]] {
+			return false
+		}
+	}
+	return true
+}
+
+var plain = func() (is [256]bool) {
+	for c := ' '; c <= '~'; c++ {
+		is[c] = !strings.ContainsRune(`"\<>&`, c)
+	}
+	return is
+}()

@@ -31,8 +31,8 @@ func CheckAudience(audience []string) error {
 		return fault.Invalid("audience", fmt.Sprintf("must not have more than %d entries", MaxAudience))
 	}
 	for i, s := range audience {
-		if err := CheckSubject(fmt.Sprintf("audience[%d]", i), s); err != nil {
-			return err
+		if err := identity.CheckName(s); err != nil {
+			return fault.Invalid(fmt.Sprintf("audience[%d]", i), err.Error())
 		}
 	}
 	return nil
@@ -44,6 +44,9 @@ func CheckAudience(audience []string) error {
 //
 // The error is a *fault.InvalidError about the first value at fault, as in "claims.list[2].n".
 func CheckClaims(claims *structpb.Struct) error {
+	if len(claims.GetFields()) == 0 {
+		return nil
+	}
 	for _, name := range slices.Sorted(maps.Keys(claims.GetFields())) {
 		if known, folds := foldsTo(name); folds {
 			return fault.Invalid(strictjson.Member("claims", strictjson.Member(name, "")), fmt.Sprintf("%q is set by Keyquorum, in whatever case", known))

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"math"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,6 +58,13 @@ func TestClaimsRoundTrip(t *testing.T) {
 			t.Fatalf("%v, %v", reason, err)
 		}
 		got := v.Claims().AsMap()
+		var want strings.Builder
+		enc := json.NewEncoder(&want)
+		enc.SetEscapeHTML(false)
+		payload, _ := b64.DecodeString(strings.Split(text, ".")[1])
+		if err := enc.Encode(got); err != nil || string(payload)+"\n" != want.String() {
+			t.Errorf("the payload is %s, and encoding/json writes %s", payload, &want)
+		}
 		if sid, _ := got["sid"].(string); v.Session != s.Session || sid != s.Session {
 			t.Errorf("session %q was returned as %q, with sid %q", s.Session, v.Session, sid)
 		}

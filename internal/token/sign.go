@@ -1,10 +1,8 @@
 package token
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -69,9 +67,12 @@ func Sign(s Spec, key *secret.Key) (string, error) {
 	return string(base64.RawURLEncoding.AppendEncode(b, signature)), nil
 }
 
+// someID has the length of every result of NewID.
+var someID = NewID()
+
 // CheckSize returns the *fault.InvalidError that Sign would return. It ignores the ids and times in s, and needs no key.
 func CheckSize(s Spec) error {
-	s.ID, s.IssuedAt, s.ExpiresAt = NewID(), time.Unix(9_999_999_998, 0), time.Unix(9_999_999_999, 0) // ten digits, to 2286
+	s.ID, s.IssuedAt, s.ExpiresAt = someID, time.Unix(9_999_999_998, 0), time.Unix(9_999_999_999, 0) // ten digits, to 2286
 	if err := s.checkFields(); err != nil {
 		return err
 	}
@@ -113,35 +114,6 @@ func (s *Spec) checkFields() error {
 		return err
 	}
 	return CheckClaims(s.Claims)
-}
-
-// payload returns the claims as JSON, with sorted names.
-func (s *Spec) payload() ([]byte, error) {
-	all := s.Claims.AsMap()
-	all["iss"], all["sub"], all["jti"] = s.Issuer, s.Subject, s.ID
-	all["iat"], all["nbf"], all["exp"] = s.IssuedAt.Unix(), s.IssuedAt.Unix(), ceil(s.ExpiresAt)
-	if s.Session != "" {
-		all["sid"] = s.Session
-	}
-	switch len(s.Audience) {
-	case 0:
-	case 1:
-		all["aud"] = s.Audience[0]
-	default:
-		all["aud"] = s.Audience
-	}
-	return encode(all)
-}
-
-// encode returns v as JSON, without the escapes for HTML.
-func encode(v any) ([]byte, error) {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil {
-		return nil, fmt.Errorf("writing claims: %w", err)
-	}
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }
 
 // tokenLen returns the length of a token with a payload of n bytes.

@@ -136,6 +136,20 @@ func ParseUnverified(raw string) (Claimed, bool) {
 	return Claimed{Subject: p.subject, Session: p.session, KeyID: f.keyID, ID: p.id}, true
 }
 
+// ReadUnverified returns all that an access token says of itself, for display only: anybody can have written it. It
+// returns false if the token is malformed.
+func ReadUnverified(raw string) (Verified, bool) {
+	f, ok := split(raw)
+	if !ok {
+		return Verified{}, false
+	}
+	p, ok := readPayload(f.payload)
+	if !ok {
+		return Verified{}, false
+	}
+	return verified(f, p), true
+}
+
 // ClaimedSubject returns the user in an access or refresh token without checking the signature; empty if the token is
 // malformed.
 func ClaimedSubject(raw string) string {
