@@ -1,5 +1,7 @@
 package fsm
 
+import "slices"
+
 // entry applies the commands of an entry in order. All of them have the same time.
 func (d *draft) entry(position uint64, e Entry) []Result {
 	d.changed = true
@@ -9,9 +11,12 @@ func (d *draft) entry(position uint64, e Entry) []Result {
 		d.now = max(d.now, e.Time.UnixMilli())
 	}
 	results := make([]Result, len(e.Commands))
+	if d.trail.keep && d.settings.AuditIssued && len(e.Commands) > 1 {
+		d.trail.entries = slices.Grow(d.trail.entries, len(e.Commands))
+	}
 	ticks := false
 	for i := range e.Commands {
-		results[i] = d.command(&e.Commands[i])
+		d.command(&e.Commands[i], &results[i])
 		if _, tick := e.Commands[i].Op.(Tick); tick {
 			ticks = true
 		}
@@ -22,21 +27,19 @@ func (d *draft) entry(position uint64, e Entry) []Result {
 	return results
 }
 
-func (d *draft) command(c *Command) Result {
-	var r Result
+func (d *draft) command(c *Command, r *Result) {
 	d.trail.origin = c.Origin
 	refusal := d.check(c)
 	if refusal == nil {
-		refusal = c.Op.apply(d, &r)
+		refusal = c.Op.apply(d, r)
 	}
 	if refusal != nil {
-		r = Result{Err: refusal}
+		*r = Result{Err: refusal}
 	}
 	r.Position, r.Revision = d.position, d.revision
 	if hasTrait(c.Op, binds|mayBind) {
 		r.Verifiers = d.Verifiers()
 	}
-	return r
 }
 
 // check returns a refusal that does not depend on a session, or nil.

@@ -19,7 +19,8 @@ func (v *View) WithoutSessions() *View {
 // A session whose claims have changed ends: the old ones may be revoked, and the new ones may not be committed.
 func (v *View) WithRevocationsOf(later *View) *View {
 	d := edit(v, false)
-	for s := range v.sessions.All() {
+	for r := range v.sessions.All() {
+		s := r.unpack()
 		switch kept := later.surviving(s); {
 		case kept == nil && refreshable(d.details, s.name) != nil:
 			d.dropKeys(s)
@@ -31,7 +32,7 @@ func (v *View) WithRevocationsOf(later *View) *View {
 	}
 	for p := range v.details.All() {
 		if t := p.unpack(); t.refreshes() && !later.continues(t) {
-			s, _ := d.directory().get(t.name)
+			s, _ := d.directory().get(new(Session), t.name)
 			d.drop(s)
 		}
 	}
@@ -61,8 +62,12 @@ func (v *View) continues(t *detail) bool {
 // surviving returns s, a session of an earlier state, with only the keys that v still has; nil if there are none, or
 // if the session only waits for an EndAhead.
 func (v *View) surviving(s *Session) *Session {
-	now, ok := v.sessions.Get(s.name)
-	if !ok || v.endAfter != 0 && now.Renewed > v.endAfter {
+	r, ok := v.sessions.Get(s.name)
+	if !ok {
+		return nil
+	}
+	now := r.unpack()
+	if v.endAfter != 0 && now.Renewed > v.endAfter {
 		return nil
 	}
 	active, old := now.Key(s.Active.ID) != nil, s.Old != nil && now.Key(s.Old.ID) != nil

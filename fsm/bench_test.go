@@ -295,3 +295,53 @@ func BenchmarkTick(b *testing.B) {
 		b.Fatal("there is no digest")
 	}
 }
+
+// BenchmarkApplyRefresh measures one Refresh of an active session, with 256 in an entry, and the memory of a session.
+func BenchmarkApplyRefresh(b *testing.B) {
+	const users, batch = 400 * 256, 256
+	before := heap()
+	r := newRig(b, nil)
+	r.ok(at(0), Upgrade{Format: 2})
+	var entries [][]byte
+	for first := 0; first < users; first += batch {
+		ops := make([]Op, batch)
+		for i := range ops {
+			n := uint64(first + i + 1)
+			ops[i] = Login{
+				User: name(first + i), Session: "phone", TTL: time.Minute, Idle: time.Hour, Request: n,
+				Secret: *sealed(n), Candidate: *sealed(n), Claims: make([]byte, 40),
+			}
+		}
+		r.apply(at(float64(first)/1e4), ops...)
+	}
+	active := heap() - before
+	for first := 0; first < users; first += batch {
+		ops := make([]Op, batch)
+		for i := range ops {
+			state, _ := r.View().RefreshState(name(first+i), "phone")
+			ops[i] = Refresh{User: name(first + i), Session: "phone", Secret: state.Secret, Number: 1}
+		}
+		entries = append(entries, r.log(at(20+float64(first)/1e4), ops...).Data)
+	}
+	b.ReportAllocs()
+	n := 0
+	for b.Loop() {
+		if n++; n%batch != 0 {
+			continue
+		}
+		r.index++
+		if res := r.Apply(&raft.Log{Index: r.index, Data: entries[n/batch%len(entries)]}).([]Result); res[0].Err != nil {
+			b.Fatal(res[0].Err)
+		}
+	}
+	for r.View().DormantCount() < users {
+		var op Expire
+		for _, due := range r.View().Due(at(600), batch) {
+			op.Items = append(op.Items, ExpireItem{User: due.User, Session: due.Session})
+		}
+		r.ok(at(600), op)
+	}
+	b.ReportMetric(float64(active)/users, "active-B/session")
+	b.ReportMetric(float64(heap()-before)/users, "dormant-B/session")
+	runtime.KeepAlive(r)
+}

@@ -23,9 +23,6 @@ type detail struct {
 
 func (t *detail) refreshes() bool { return !t.Secret.IsZero() }
 
-// limit returns the entry in View.limits.
-func (t *detail) limit() event { return event{at: t.Until() * 1000, name: t.name} }
-
 func (t *detail) fields(c *codec) {
 	c.sessionName(&t.name)
 	t.fieldsAfterName(c)
@@ -52,8 +49,8 @@ func (t *detail) fieldsAfterName(c *codec) {
 	c.text(20, "label", &t.label)
 }
 
-// packed is a detail as it is kept in memory, where it takes about half of what the struct would: the name, endOfName,
-// and the encoding of the other fields.
+// packed is a detail as it is kept in memory, where it takes about half of what the struct would: the prefix,
+// endOfName, and the encoding of the other fields. The digest depends on its bytes from the name on.
 type packed string
 
 // endOfName is a control character, which no name has.
@@ -62,34 +59,47 @@ const endOfName = "\x01"
 var byPackedName = &cowtree.Order[string, packed]{
 	Key:     packed.name,
 	Compare: func(name string, p packed) int { return strings.Compare(name, p.name()) },
+	Rank:    func(p packed) cowtree.Rank { return prefixRank(string(p)) },
 }
 
-func (t *detail) pack() packed {
-	c := codec{b: make([]byte, 0, 192+len(t.Claims))}
-	t.fieldsAfterName(&c)
-	return packed(t.name + endOfName + string(c.b))
+func (t *detail) pack() packed { return t.packWith(new(codec)) }
+
+// packWith reuses the buffer of c.
+func (t *detail) packWith(c *codec) packed {
+	end := int64(never)
+	if t.refreshes() {
+		end = t.Until() * 1000
+	}
+	c.b = append(appendPrefix(c.b[:0], end, t.name), endOfName...)
+	t.fieldsAfterName(c)
+	return packed(c.b)
 }
 
-func (p packed) name() string {
-	name, _, _ := strings.Cut(string(p), endOfName)
-	return name
+func (p packed) name() string { return prefixName(string(p)) }
+
+// encoded returns the fields after the name.
+func (p packed) encoded() []byte { return shared(string(p[nameOffset+len(p.name())+len(endOfName):])) }
+
+// endsName reports whether the name has the length that the prefix says, which the hash does not cover.
+func (p packed) endsName() bool {
+	return strings.Index(string(p[nameOffset:]), endOfName) == len(p.name())
 }
 
-func (p packed) hash() uint64 { return xxhash.Sum64String(string(p)) }
+func (p packed) size() int { return len(p) - nameOffset }
 
-// unpack returns a copy that the caller can change. Damaged memory shows in the sum of hashes, not here.
+func (p packed) hash() uint64 { return xxhash.Sum64String(string(p[nameOffset:])) }
+
+// unpack returns a copy that the caller can change. It does not check for damaged memory.
 func (p packed) unpack() *detail {
-	name, rest, _ := strings.Cut(string(p), endOfName)
-	t := &detail{name: name}
-	t.fieldsAfterName(&codec{b: []byte(rest), reading: true})
+	t := &detail{name: p.name()}
+	t.fieldsAfterName(&codec{b: p.encoded(), reading: true})
 	return t
 }
 
 // times returns only Started, Renewed, Expires and Idle, which are zero unless the session can refresh. It copies
 // nothing, since a login reads them for all of the user's sessions.
 func (p packed) times() (s RefreshState) {
-	_, rest, _ := strings.Cut(string(p), endOfName)
-	for b := []byte(rest); ; {
+	for b := p.encoded(); ; {
 		n, _, size := protowire.ConsumeField(b)
 		if size < 0 || n > 10 {
 			return s
@@ -131,25 +141,39 @@ func refreshable(details index[packed], name string) *detail {
 
 // directory finds sessions, including dormant ones.
 type directory struct {
-	keyed   index[*Session]
+	keyed   index[record]
 	details index[packed]
 }
 
 func (v *View) directory() directory  { return directory{&v.sessions, &v.details} }
 func (d *draft) directory() directory { return directory{d.sessions, d.details} }
 
-func (in directory) get(name string) (*Session, bool) {
-	if s, ok := in.keyed.Get(name); ok {
-		return s, true
+// get fills in to, which must be zero, and returns it.
+func (in directory) get(to *Session, name string) (*Session, bool) {
+	if r, ok := in.keyed.Get(name); ok {
+		return r.unpackTo(to), true
 	}
 	if p, ok := in.details.Get(name); ok {
-		return p.dormant(), true
+		*to = *p.dormant()
+		return to, true
 	}
 	return nil, false
 }
 
 // ofUser returns the sessions of a user, ordered by id.
 func (in directory) ofUser(user string) []*Session { return in.list(user, user+endOfName, math.MaxInt) }
+
+// countOf returns how many records of a tree are a user's.
+func countOf[T ~string](tree *cowtree.Edit[string, T], user string) (n int) {
+	end := user + endOfName
+	for r := range tree.From(user) {
+		if prefixName(string(r)) >= end {
+			break
+		}
+		n++
+	}
+	return n
+}
 
 // after returns up to limit sessions that follow the name.
 func (in directory) after(name string, limit int) []*Session {
@@ -158,12 +182,12 @@ func (in directory) after(name string, limit int) []*Session {
 
 // list returns the first sessions whose names are at least from, and below to.
 func (in directory) list(from, to string, limit int) (all []*Session) {
-	for s := range in.keyed.From(from) {
-		if s.name >= to || len(all) == limit {
-			to = min(to, s.name)
+	for r := range in.keyed.From(from) {
+		if r.name() >= to || len(all) == limit {
+			to = min(to, r.name())
 			break
 		}
-		all = append(all, s)
+		all = append(all, r.unpack())
 	}
 	keyed := len(all)
 	for p := range in.details.From(from) {
@@ -193,13 +217,11 @@ func (d *draft) putDetail(t *detail) {
 	if old, ok := d.details.Get(t.name); ok {
 		d.discount(old)
 	}
-	p := t.pack()
-	t.name = p.name() // the event shares its memory, and keeps no earlier version alive
+	p := t.packWith(&d.sum.codec)
 	d.details.Put(p)
 	d.sum.total += p.hash()
-	d.detailBytes += len(p)
+	d.detailBytes += p.size()
 	if t.refreshes() {
-		d.limits.Put(t.limit())
 		d.countSecret(t, 1)
 	}
 }
@@ -217,10 +239,9 @@ func (d *draft) dropDetail(name string) {
 // discount takes a detail out of all that follows from the details.
 func (d *draft) discount(p packed) *detail {
 	d.sum.total -= p.hash()
-	d.detailBytes -= len(p)
+	d.detailBytes -= p.size()
 	t := p.unpack()
 	if t.refreshes() {
-		d.limits.Delete(t.limit())
 		d.countSecret(t, -1)
 	}
 	return t

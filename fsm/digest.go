@@ -16,14 +16,17 @@ import (
 type sessionSum struct {
 	total uint64
 	codec codec
+	// one is a copy of what is hashed. The codec would otherwise force each Session onto the heap.
+	one Session
 }
 
 func (s *sessionSum) add(one *Session)    { s.total += s.hash(one) }
 func (s *sessionSum) remove(one *Session) { s.total -= s.hash(one) }
 
 func (s *sessionSum) hash(one *Session) uint64 {
-	s.codec.b = s.codec.b[:0]
-	one.fields(&s.codec)
+	s.codec.b = slices.Grow(s.codec.b[:0], 512)
+	s.one = *one
+	s.one.fields(&s.codec)
 	return xxhash.Sum64(s.codec.b)
 }
 

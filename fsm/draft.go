@@ -12,11 +12,9 @@ type draft struct {
 	keys        int
 	sealed      tally
 	sum         sessionSum
-	sessions    *cowtree.Edit[string, *Session]
-	due         *cowtree.Edit[event, event]
+	sessions    *cowtree.Edit[string, record]
 	details     *cowtree.Edit[string, packed]
 	detailBytes int
-	limits      *cowtree.Edit[event, event]
 	dormant     int
 	marks       *cowtree.Edit[string, string]
 	markSum     uint64
@@ -40,10 +38,8 @@ func edit(v *View, keepTrail bool) *draft {
 		sealed:      maps.Clone(v.sealed),
 		sum:         sessionSum{total: v.sum},
 		sessions:    v.sessions.Edit(),
-		due:         v.due.Edit(),
 		details:     v.details.Edit(),
 		detailBytes: v.detailBytes,
-		limits:      v.limits.Edit(),
 		dormant:     v.dormant,
 		marks:       v.marks.Edit(),
 		markSum:     v.markSum,
@@ -58,10 +54,8 @@ func (d *draft) finish() *View {
 		sealed:      d.sealed,
 		sum:         d.sum.total,
 		sessions:    d.sessions.Tree(),
-		due:         d.due.Tree(),
 		details:     d.details.Tree(),
 		detailBytes: d.detailBytes,
-		limits:      d.limits.Tree(),
 		dormant:     d.dormant,
 		marks:       d.marks.Tree(),
 		markSum:     d.markSum,
@@ -70,7 +64,7 @@ func (d *draft) finish() *View {
 
 // put replaces old, which is nil for a new or dormant session, with s.
 func (d *draft) put(old, s *Session) {
-	d.sessions.Put(s)
+	d.sessions.Put(s.pack())
 	d.keys += s.keys()
 	d.sealed.add(s, 1)
 	d.sum.add(s)
@@ -79,14 +73,9 @@ func (d *draft) put(old, s *Session) {
 		d.sealed.add(old, -1)
 		d.sum.remove(old)
 		d.endEarly(old, s)
-		if old.event() == s.event() {
-			return
-		}
-		d.due.Delete(old.event())
 	} else if _, ok := d.details.Get(s.name); ok {
 		d.dormant--
 	}
-	d.due.Put(s.event())
 }
 
 // drop removes a session, and counts it as a change. It returns the number of its keys, including a secret.
@@ -110,7 +99,6 @@ func (d *draft) dropKeys(s *Session) {
 	d.keys -= s.keys()
 	d.sealed.add(s, -1)
 	d.sum.remove(s)
-	d.due.Delete(s.event())
 }
 
 // endAll notes that any key can have ended early.

@@ -1,10 +1,7 @@
 package fsm
 
 import (
-	"cmp"
-	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm/internal/cowtree"
@@ -18,30 +15,11 @@ type Due struct {
 	NeedsKey bool
 }
 
-// event is the entry of a session in View.due, which orders the sessions by when something is due for them. The tree follows from
-// the sessions, and is not in snapshots.
-type event struct {
-	// at is in milliseconds since the Unix epoch. If an unnamed session has no key that waits for the expiry of a token, at is
-	// idle + Session.LastExpiry. Settings.ForgetAfter is not in it, as that can change.
-	at   int64
-	name string // of the session
-}
-
 // idle is later than any time.
 const idle = 1 << 60
 
-var byTime = &cowtree.Order[event, event]{
-	Key: func(e event) event { return e },
-	Compare: func(a, b event) int {
-		if c := cmp.Compare(a.at, b.at); c != 0 {
-			return c
-		}
-		return strings.Compare(a.name, b.name)
-	},
-}
-
 // never is after any event.
-const never = math.MaxInt64
+const never = cowtree.Unranked
 
 // nextEvent returns when something is due next for a key of the session, in seconds since the Unix epoch, or never.
 func (s *Session) nextEvent() int64 {
@@ -52,22 +30,21 @@ func (s *Session) nextEvent() int64 {
 	return next
 }
 
-func (s *Session) event() event {
-	at := s.nextEvent()
-	switch {
+// dueAt returns when something is due for the session, in milliseconds since the Unix epoch. If an unnamed session has
+// no key that waits for the expiry of a token, it is idle + LastExpiry: Settings.ForgetAfter can still change.
+func (s *Session) dueAt() int64 {
+	switch at := s.nextEvent(); {
 	case at != never:
-		at *= 1000
+		return at * 1000
 	case s.named():
-		at = s.LastExpiry
-	default:
-		at = idle + s.LastExpiry
+		return s.LastExpiry
 	}
-	return event{at: at, name: s.name}
+	return idle + s.LastExpiry
 }
 
 // forgetAt returns when an idle session is forgotten, in milliseconds, or never.
 func (s *Settings) forgetAt(lastExpiry int64) int64 {
-	if s.ForgetAfter == 0 {
+	if s.ForgetAfter == 0 || lastExpiry == never {
 		return never
 	}
 	return lastExpiry + s.ForgetAfter.Milliseconds()
@@ -75,33 +52,35 @@ func (s *Settings) forgetAt(lastExpiry int64) int64 {
 
 // NextDue returns when something is due next, which can be in the past. It returns false if nothing will be due.
 func (v *View) NextDue() (time.Time, bool) {
-	next := v.Due(time.UnixMilli(idle-1), 1)
-	if len(next) == 0 {
+	next := min(v.sessions.Least(timedQueue), v.settings.forgetAt(v.sessions.Least(idleQueue)))
+	if next == never {
 		return time.Time{}, false
 	}
-	return next[0].At, true
+	return time.UnixMilli(next), true
 }
 
 // Due returns up to limit sessions for which something is due at now, ordered by time. An Expire with an item for each of them
 // does it, if the time of its entry is not before now.
 func (v *View) Due(now time.Time, limit int) []Due {
 	ms := now.UnixMilli()
-	due := v.dueFrom(event{}, ms, limit, func(e event) int64 { return e.at })
-	due = append(due, v.dueFrom(event{at: idle}, ms, limit, func(e event) int64 { return v.settings.forgetAt(e.at - idle) })...)
+	due := v.dueIn(timedQueue, 0, ms, limit)
+	if after := v.settings.ForgetAfter; after != 0 {
+		due = append(due, v.dueIn(idleQueue, after.Milliseconds(), ms, limit)...)
+	}
 	slices.SortStableFunc(due, func(a, b Due) int { return a.At.Compare(b.At) })
 	return due[:min(limit, len(due))]
 }
 
-// dueFrom returns up to limit sessions whose events are from the given one on, with a time up to now.
-func (v *View) dueFrom(from event, now int64, limit int, at func(event) int64) []Due {
+// dueIn returns up to limit sessions of a queue whose times are at least delay before now.
+func (v *View) dueIn(queue int, delay, now int64, limit int) []Due {
 	var due []Due
-	for e := range v.due.From(from) {
-		if at(e) > now || len(due) >= limit {
+	for at, r := range v.sessions.Ranked(queue, now-delay) {
+		if len(due) >= limit {
 			break
 		}
-		s, _ := v.sessions.Get(e.name)
+		s := r.unpack()
 		due = append(due, Due{
-			At: time.UnixMilli(at(e)), User: s.User(), Session: s.ID(),
+			At: time.UnixMilli(at + delay), User: s.User(), Session: s.ID(),
 			NeedsKey: s.rotates(now) && !v.settings.ends(s, now),
 		})
 	}

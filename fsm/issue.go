@@ -129,15 +129,20 @@ func (d *draft) renewable(s *Session, id KeyID) bool {
 // makeRoom ends sessions until the user can have another one: first those that are past their limit, then those that
 // were not renewed for longest.
 func (d *draft) makeRoom(user string, r *Result) {
+	if countOf(d.sessions, user)+countOf(d.details, user) < d.settings.SessionLimit() {
+		return // without unpacking any
+	}
 	all := d.sessionsOf(user)
 	if len(all) < d.settings.SessionLimit() {
 		return
 	}
 	renewed := make([]int64, len(all))
 	for i, s := range all {
-		p, _ := d.details.Get(s.name)
-		if t := p.times(); t.Expires == 0 || !t.over(d.now) {
-			renewed[i] = s.Renewed
+		renewed[i] = s.Renewed
+		if p, ok := d.details.Get(s.name); ok {
+			if t := p.times(); t.Expires != 0 && t.over(d.now) {
+				renewed[i] = 0
+			}
 		}
 	}
 	for range len(all) - d.settings.SessionLimit() + 1 {

@@ -18,11 +18,11 @@ type EndOverdue struct {
 // Overdue returns the operation for what was overdue at a time, with up to limit sessions; false if there is nothing.
 func (v *View) Overdue(before time.Time, limit int) (EndOverdue, bool) {
 	op := EndOverdue{Before: before}
-	for e := range v.limits.All() {
-		if e.at > before.UnixMilli() || len(op.Sessions) >= limit {
+	for _, p := range v.details.Ranked(timedQueue, before.UnixMilli()) {
+		if len(op.Sessions) >= limit {
 			break
 		}
-		op.Sessions = append(op.Sessions, splitName(e.name))
+		op.Sessions = append(op.Sessions, splitName(p.name()))
 	}
 	return op, len(op.Sessions) > 0 || v.Adopting() && !v.settings.AdoptUntil.After(before)
 }

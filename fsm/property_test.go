@@ -406,7 +406,7 @@ func (p *pair) checkSessions(t *rapid.T, v *View) {
 		if want := p.model.session(s.name); !reflect.DeepEqual(s, want) {
 			t.Fatalf("session\n%+v\nwant\n%+v", s, want)
 		}
-		if !slices.Contains(v.Sessions(s.User()), s) {
+		if !slices.ContainsFunc(v.Sessions(s.User()), func(one *Session) bool { return reflect.DeepEqual(one, s) }) {
 			t.Fatalf("%s lacks the session %q", s.User(), s.ID())
 		}
 		keys += len(p.model.sessions[s.name].keys())

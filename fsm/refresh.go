@@ -159,7 +159,10 @@ func (d *draft) grant(t *detail, c *Candidate, tokenID string, r *Result) {
 	t.Renewed = d.now
 	d.putDetail(t)
 	r.Grant.State = t.RefreshState
-	old, _ := d.sessions.Get(t.name)
+	var old *Session
+	if stored, ok := d.sessions.Get(t.name); ok {
+		old = stored.unpack()
+	}
 	if old != nil && !old.live(d.now) {
 		d.sleep(old, audit.Expiry)
 		old = nil

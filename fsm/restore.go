@@ -158,8 +158,9 @@ func (v *View) readMembers(r *recordReader, count uint64) error {
 func (v *View) readSessions(r *recordReader, count uint64) error {
 	d := edit(v, false)
 	last := ""
+	s := new(Session)
 	for i := range count {
-		s := new(Session)
+		*s = Session{}
 		err := r.message(s)
 		if err == nil {
 			err = v.checkSession(s)
@@ -244,7 +245,11 @@ func (v *View) checkDetail(t *detail) error {
 	if r := cmp.Or(checkUserName(name.User), checkSession(name.Session), checkLabel(&t.label)); r != nil {
 		return r
 	}
-	s, keyed := v.sessions.Get(t.name)
+	var s Session
+	r, keyed := v.sessions.Get(t.name)
+	if keyed {
+		r.unpackTo(&s)
+	}
 	switch {
 	case !t.refreshes():
 		if !keyed || t.label == "" || t.pack() != (&detail{name: t.name, label: t.label}).pack() {

@@ -103,8 +103,7 @@ func (RevokeEverybody) apply(d *draft, r *Result) *Refusal {
 	d.revision++
 	d.endAll()
 	d.keys, d.sealed, d.sum.total = 0, tally{}, 0
-	d.sessions, d.due = cowtree.New(byName).Edit(), cowtree.New(byTime).Edit()
-	d.details, d.limits = cowtree.New(byPackedName).Edit(), cowtree.New(byTime).Edit()
+	d.sessions, d.details = cowtree.New(byName).Edit(), cowtree.New(byPackedName).Edit()
 	d.dormant, d.detailBytes = 0, 0
 	d.closeAdoption()
 	return nil

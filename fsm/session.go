@@ -7,7 +7,7 @@ import (
 )
 
 // Session is a log-in of a user, with a key of its own. Each user can have one session without an id, the unnamed one. A Session
-// never changes once it is in a View.
+// is built on demand, and shares its sealed keys with the View.
 type Session struct {
 	// name is the user, and for a named session also a NUL and the session's id. This takes less memory than two strings, and
 	// orders sessions by user and then by id, as no name has control characters.
@@ -22,7 +22,7 @@ type Session struct {
 	LastExpiry int64
 }
 
-// Key is a key of a session. It never changes once it is in a View.
+// Key is a key of a session.
 type Key struct {
 	ID KeyID
 	// Sealed is the key material, encrypted with a master key.
@@ -134,7 +134,11 @@ func (s *Session) fields(c *codec) {
 const MaxSessions = 1000
 
 // session returns a session to change.
-func (d *draft) session(user, id string) (*Session, bool) { return d.directory().get(nameOf(user, id)) }
+func (d *draft) session(user, id string) (*Session, bool) { return d.find(new(Session), user, id) }
+
+func (d *draft) find(to *Session, user, id string) (*Session, bool) {
+	return d.directory().get(to, nameOf(user, id))
+}
 
 // sessionsOf returns the sessions of a user, ordered by id.
 func (d *draft) sessionsOf(user string) []*Session { return d.directory().ofUser(user) }

@@ -58,6 +58,13 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 	return nil
 }
 
+// intact reports whether unpack returns. It panics if a length in memory is damaged.
+func intact(unpack func()) (ok bool) {
+	defer func() { ok = recover() == nil }()
+	unpack()
+	return true
+}
+
 func (v *View) write(w *recordWriter) error {
 	h := header{head: v.head, memberCount: uint64(len(v.members)), sessionCount: uint64(v.sessions.Len())}
 	h.detailCount, h.markCount = uint64(v.details.Len()), uint64(v.marks.Len())
@@ -70,7 +77,11 @@ func (v *View) write(w *recordWriter) error {
 		}
 	}
 	var sum sessionSum
-	for s := range v.sessions.All() {
+	s := new(Session)
+	for r := range v.sessions.All() {
+		if *s = (Session{}); !intact(func() { r.unpackTo(s) }) {
+			return errDamaged
+		}
 		sum.add(s)
 		if err := w.record(sum.codec.b); err != nil {
 			return fmt.Errorf("a session of user %q: %w", s.User(), err)
@@ -78,18 +89,31 @@ func (v *View) write(w *recordWriter) error {
 	}
 	for p := range v.details.All() {
 		sum.total += p.hash()
-		if err := w.message(p.unpack()); err != nil {
+	}
+	for user := range v.marks.All() {
+		sum.total += xxhash.Sum64String(user)
+	}
+	if sum.total != v.sum+v.markSum {
+		return errDamaged
+	}
+	return v.writeDetailsAndMarks(w)
+}
+
+// writeDetailsAndMarks ends a snapshot. The hashes have been checked.
+func (v *View) writeDetailsAndMarks(w *recordWriter) error {
+	for p := range v.details.All() {
+		var t *detail
+		if !intact(func() { t = p.unpack() }) || !p.endsName() {
+			return errDamaged
+		}
+		if err := w.message(t); err != nil {
 			return err
 		}
 	}
 	for user := range v.marks.All() {
-		sum.total += xxhash.Sum64String(user)
 		if err := w.message(&markRecord{user}); err != nil {
 			return err
 		}
-	}
-	if sum.total != v.sum+v.markSum {
-		return errDamaged
 	}
 	return w.finish()
 }

@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm/internal/cowtree"
@@ -14,13 +13,11 @@ import (
 // reference.
 type View struct {
 	head
-	// sessions has those with signing keys.
-	sessions    cowtree.Tree[string, *Session]
-	due         cowtree.Tree[event, event]
+	// sessions has those with signing keys, ranked by when something is due for them.
+	sessions cowtree.Tree[string, record]
+	// details ranks the sessions that can refresh by their ends.
 	details     cowtree.Tree[string, packed]
 	detailBytes int
-	// limits orders the sessions that can refresh by their ends. It follows from the details.
-	limits cowtree.Tree[event, event]
 	// marks has the users whose legacy tokens are refused, and markSum is the sum of their hashes.
 	marks   cowtree.Tree[string, string]
 	markSum uint64
@@ -59,15 +56,10 @@ type head struct {
 	adoptionClosed bool
 }
 
-var byName = &cowtree.Order[string, *Session]{
-	Key:     func(s *Session) string { return s.name },
-	Compare: func(name string, s *Session) int { return strings.Compare(name, s.name) },
-}
-
 func emptyView() *View {
 	return &View{
-		sealed: tally{}, sessions: cowtree.New(byName), due: cowtree.New(byTime),
-		details: cowtree.New(byPackedName), limits: cowtree.New(byTime), marks: cowtree.New(byUser),
+		sealed: tally{}, sessions: cowtree.New(byName),
+		details: cowtree.New(byPackedName), marks: cowtree.New(byUser),
 	}
 }
 
@@ -133,14 +125,18 @@ func findMember(members []Member, id string) (int, bool) {
 }
 
 // Session returns a session of a user; an empty id means the unnamed one.
-func (v *View) Session(user, id string) (*Session, bool) { return v.directory().get(nameOf(user, id)) }
+func (v *View) Session(user, id string) (*Session, bool) {
+	return v.find(new(Session), user, id) // short enough to be inlined, so the Session can be on the caller's stack
+}
+
+func (v *View) find(to *Session, user, id string) (*Session, bool) {
+	return v.directory().get(to, nameOf(user, id))
+}
 
 // Key returns a key of a session.
 func (v *View) Key(user, session string, id KeyID) (Key, bool) {
-	if s, ok := v.sessions.Get(nameOf(user, session)); ok {
-		if k := s.Key(id); k != nil {
-			return *k, true
-		}
+	if r, ok := v.sessions.Get(nameOf(user, session)); ok {
+		return r.key(id)
 	}
 	return Key{}, false
 }

@@ -4,11 +4,12 @@ import "slices"
 
 // Delete removes the item with the key k, and reports whether there was one.
 func (e *Edit[K, T]) Delete(k K) bool {
-	if _, ok := e.Get(k); !ok {
+	item, ok := e.Get(k)
+	if !ok {
 		return false // nothing is copied
 	}
 	root := e.own(e.tree.root)
-	e.delete(root, k)
+	e.delete(root, k, e.tree.order.rank(item))
 	e.tree.len--
 	e.tree.root = root
 	if len(root.items) == 0 {
@@ -20,8 +21,9 @@ func (e *Edit[K, T]) Delete(k K) bool {
 	return true
 }
 
-// delete removes the item with the key k, which exists, from the subtree of n, which e owns.
-func (e *Edit[K, T]) delete(n *node[T], k K) {
+// delete removes the item with the key k and the rank r, which exists, from the subtree of n, which e owns.
+func (e *Edit[K, T]) delete(n *node[T], k K, r Rank) {
+	defer e.tree.order.lose(n, r)
 	i, found := e.tree.order.search(n, k)
 	switch {
 	case n.leaf():
@@ -31,7 +33,7 @@ func (e *Edit[K, T]) delete(n *node[T], k K) {
 		// The item before it replaces it.
 		n.items[i] = e.deleteLast(e.child(n, i))
 	default:
-		e.delete(e.child(n, i), k)
+		e.delete(e.child(n, i), k, r)
 	}
 	e.refill(n, i)
 }
@@ -42,10 +44,12 @@ func (e *Edit[K, T]) deleteLast(n *node[T]) T {
 	if n.leaf() {
 		item := n.items[last]
 		n.items = slices.Delete(n.items, last, last+1)
+		e.tree.order.lose(n, e.tree.order.rank(item))
 		return item
 	}
 	item := e.deleteLast(e.child(n, last+1))
 	e.refill(n, last+1)
+	e.tree.order.lose(n, e.tree.order.rank(item))
 	return item
 }
 
@@ -73,6 +77,7 @@ func (e *Edit[K, T]) refill(n *node[T], i int) {
 	n.children = slices.Delete(n.children, i+1, i+2)
 	if len(joined.items) > maxItems {
 		sep, rest := e.split(joined, len(joined.items)/2)
-		n.insert(i, sep, rest)
+		n.insert(i, sep, e.tree.order.rerank(rest))
 	}
+	e.tree.order.rerank(joined)
 }

@@ -34,37 +34,56 @@ func (e *Edit[K, T]) Len() int { return e.tree.len }
 
 // Put adds item, or replaces the one with the same key.
 func (e *Edit[K, T]) Put(item T) {
+	o := e.tree.order
 	if e.tree.root == nil {
-		e.tree.root = &node[T]{owner: e.owner, items: []T{item}}
+		e.tree.root = o.rerank(&node[T]{owner: e.owner, items: []T{item}})
 		e.tree.len = 1
 		return
 	}
 	root := e.own(e.tree.root)
-	sep, right := e.put(root, e.tree.order.Key(item), item, true)
-	if right != nil {
-		root = &node[T]{owner: e.owner, items: []T{sep}, children: []*node[T]{root, right}}
+	p := placement[K, T]{key: o.Key(item), item: item, rank: o.rank(item), lost: Rank{At: Unranked}}
+	if sep, right := e.put(root, &p, true); right != nil {
+		root = o.rerank(&node[T]{owner: e.owner, items: []T{sep}, children: []*node[T]{root, right}})
 	}
 	e.tree.root = root
 }
 
-// put puts item into the subtree of n, which e owns. edge reports whether n is at the tree's right edge. If put splits n, it
+// placement is an item on its way into the tree.
+type placement[K, T any] struct {
+	key  K
+	item T
+	rank Rank
+	// lost is the rank of the item that it has replaced, if that differs.
+	lost Rank
+}
+
+// put puts an item into the subtree of n, which e owns. edge reports whether n is at the tree's right edge. If put splits n, it
 // returns the new node on the right, and the item between the two.
-func (e *Edit[K, T]) put(n *node[T], k K, item T, edge bool) (sep T, right *node[T]) {
-	i, found := e.tree.order.search(n, k)
-	if found {
-		n.items[i] = item
-		return sep, nil
-	}
+func (e *Edit[K, T]) put(n *node[T], p *placement[K, T], edge bool) (sep T, right *node[T]) {
+	o := e.tree.order
+	i, found := o.search(n, p.key)
 	edge = edge && i == len(n.items)
-	if n.leaf() {
+	switch {
+	case found:
+		if old := o.rank(n.items[i]); old != p.rank {
+			p.lost = old
+		}
+		n.items[i] = p.item
+	case n.leaf():
 		e.tree.len++
-		return e.insert(n, i, item, nil, edge)
+		sep, right = e.insert(n, i, p.item, nil, edge)
+	default:
+		if sep, right = e.put(e.child(n, i), p, edge); right != nil {
+			sep, right = e.insert(n, i, sep, right, edge)
+		}
 	}
-	sep, right = e.put(e.child(n, i), k, item, edge)
-	if right == nil {
-		return sep, nil
+	if right != nil {
+		o.rerank(n)
+		return sep, o.rerank(right)
 	}
-	return e.insert(n, i, sep, right, edge)
+	n.gain(p.rank)
+	o.lose(n, p.lost)
+	return sep, nil
 }
 
 // insert inserts item at i, and child after it unless that is nil. It splits a full node: in the middle, or at the end if the
@@ -104,7 +123,7 @@ func (e *Edit[K, T]) own(n *node[T]) *node[T] {
 	if n.owner == e.owner {
 		return n
 	}
-	return &node[T]{owner: e.owner, items: withCapacity(n.items), children: withCapacity(n.children)}
+	return &node[T]{owner: e.owner, items: withCapacity(n.items), children: withCapacity(n.children), least: n.least}
 }
 
 func (n *node[T]) insert(i int, item T, child *node[T]) {

@@ -1,8 +1,8 @@
 // Package cowtree is a copy-on-write B-tree: an ordered map with immutable versions, which share their common nodes. Taking a
 // version takes constant time, and readers need no lock. A round of edits copies each node that it changes once.
 //
-// It is not a library because a state of a million users takes 258 bytes of memory for each with it, 327 with tidwall/btree, and
-// 346 with google/btree: those split full nodes in the middle, also where items are only added at the end.
+// It is not a library because tidwall/btree and google/btree have no ranks, and split full nodes in the middle, also
+// where items are only added at the end.
 package cowtree
 
 import "iter"
@@ -14,12 +14,14 @@ const maxItems = 31
 // deletions do not split and merge the same nodes each time. Nodes at the right edge can have fewer.
 const minItems = maxItems / 3
 
-// Order defines the order of a tree's items. Both functions must be pure.
+// Order defines the order of a tree's items. Its functions must be pure.
 type Order[K, T any] struct {
 	// Key returns an item's key.
 	Key func(T) K
 	// Compare compares k with the item's key, as cmp.Compare does.
 	Compare func(k K, item T) int
+	// Rank is nil if the items have no second order.
+	Rank func(T) Rank
 }
 
 // Tree is one version. It never changes, and is safe for concurrent use. New returns the first one.
@@ -34,6 +36,8 @@ type node[T any] struct {
 	owner    *owner
 	items    []T
 	children []*node[T]
+	// least has the lowest rank of each queue in the subtree.
+	least [Queues]int64
 }
 
 // New returns a tree without items.
