@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -81,7 +82,7 @@ func OpenStore(path string, o StoreOptions) (*Store, error) {
 	})
 	c := &checked{path: path, alarm: alarm, took: promauto.With(o.Registerer).NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "keyquorum_store_write_seconds",
-		Help:    "How long a durable write to the Raft store took, its fsync included, by operation.",
+		Help:    "Duration of writes to the Raft store, including fsync.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18), // 0.1 ms to 13 s
 	}, []string{"operation"})}
 	for _, op := range []operation{opAppend, opDelete, opSet} {
@@ -92,6 +93,10 @@ func OpenStore(path string, o StoreOptions) (*Store, error) {
 	}
 	return &Store{Watchdog: Watch(c, o.syncLimit, alarm), checked: c}, nil
 }
+
+// Cached returns the log with its newest entries in memory, as Raft reads each of them several times. All later
+// changes of the log must go through it.
+func (s *Store) Cached() (raft.LogStore, error) { return raft.NewLogCache(32, s) }
 
 // Close waits for the write in progress, and closes the file. Later calls return ErrClosed.
 func (s *Store) Close() error { return s.checked.close() }

@@ -17,6 +17,9 @@ import (
 const (
 	// maxBatch limits the commands in one entry.
 	maxBatch = 256
+	// Under load, callers come in bursts, and an entry for the first few would cost the others a round of fsyncs. So
+	// after an entry with minBurst commands, the next waits up to linger for as many. Revocations and ticks never wait.
+	minBurst, linger = 4, 2 * time.Millisecond
 	// enqueueTimeout is how long Raft may take to accept an entry.
 	enqueueTimeout = 5 * time.Second
 )
@@ -63,6 +66,8 @@ type Proposer struct {
 	// urgent is the queue of commands that must not wait behind a backlog of others.
 	urgent chan *request
 	slots  chan struct{}
+	// lastBatch is the number of commands in the last entry. Only Run uses it.
+	lastBatch int
 
 	mu      sync.Mutex
 	closed  bool
@@ -179,6 +184,7 @@ func (p *Proposer) flush(ctx context.Context, first *request) {
 		return
 	}
 	batch := p.gather(first)
+	p.lastBatch = len(batch)
 	if len(batch) == 0 {
 		<-p.slots
 		return
@@ -201,14 +207,35 @@ func (p *Proposer) gather(first *request) []*request {
 		}
 	}
 	add(first)
+	var lingering <-chan time.Time // nil if the entry is not to wait
+	if p.lastBatch >= minBurst && !fsm.Binds(first.cmd.Op) {
+		lingering = time.After(linger)
+	}
 	for len(batch) < maxBatch {
 		r := p.next()
+		if r == nil && lingering != nil && len(batch) < p.lastBatch {
+			r = p.await(lingering)
+		}
 		if r == nil {
 			break
 		}
-		add(r)
+		if add(r); fsm.Binds(r.cmd.Op) {
+			lingering = nil
+		}
 	}
 	return batch
+}
+
+// await returns the next command, or nil after the timeout.
+func (p *Proposer) await(timeout <-chan time.Time) *request {
+	select {
+	case r := <-p.urgent:
+		return r
+	case r := <-p.queue:
+		return r
+	case <-timeout:
+		return nil
+	}
 }
 
 // next returns a waiting command, or nil. Both queues have the same chance, so neither can starve the other.

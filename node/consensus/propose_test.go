@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -122,6 +123,45 @@ func TestCommandsThatComeTogetherShareEntries(t *testing.T) {
 			t.Errorf("%d commands in %d entries; want %d in at most 4", commands, len(l.entries), callers)
 		}
 	})
+}
+
+func TestAfterABurstAnEntryWaitsForAsManyCommands(t *testing.T) {
+	issue := fsm.Command{Op: fsm.Issue{User: "ada", TokenID: "t"}}
+	for name, c := range map[string]struct {
+		commands []fsm.Command
+		took     time.Duration
+	}{
+		"as many":  {slices.Repeat([]fsm.Command{issue}, 8), 700 * time.Microsecond},
+		"fewer":    {[]fsm.Command{issue, issue}, 2 * time.Millisecond},
+		"a logout": {[]fsm.Command{issue, deletion("ada")}, 100 * time.Microsecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := &log{hold: make(chan struct{})}
+			p := start(t, l, func(cfg *consensus.ProposerConfig) { cfg.MaxInFlight = 1 })
+			var all sync.WaitGroup
+			propose := func(cmd fsm.Command) {
+				all.Go(func() {
+					if _, err := p.Propose(t.Context(), cmd); err != nil {
+						t.Error(err)
+					}
+				})
+				synctest.Wait()
+			}
+			for range 1 + 8 {
+				propose(issue)
+			}
+			close(l.hold)
+			all.Wait()
+			begun := time.Now()
+			for i, cmd := range c.commands {
+				time.Sleep(time.Until(begun.Add(time.Duration(i) * 100 * time.Microsecond)))
+				propose(cmd)
+			}
+			if all.Wait(); len(l.entries) != 3 || time.Since(begun) != c.took {
+				t.Errorf("%s: %d entries after %v", name, len(l.entries), time.Since(begun))
+			}
+		})
+	}
 }
 
 func TestEachCallerGetsItsOwnResult(t *testing.T) {
