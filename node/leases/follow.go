@@ -58,7 +58,7 @@ func (b *Book) Keep(ctx context.Context, callerID []byte, key fsm.KeyID, positio
 	b.mu.Lock()
 	h := b.holders[holderID{rpc.CallerName(ctx), string(callerID)}]
 	if h != nil {
-		h.cached.add(key)
+		h.cached.add(key, b)
 	}
 	b.mu.Unlock()
 	if h == nil {
