@@ -40,11 +40,11 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 			Buckets: []float64{.01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60},
 		}),
 		rounds: factory.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "keyquorum_freshness_round_seconds", Help: "Duration of this node's freshness rounds, by outcome.",
+			Name: "keyquorum_freshness_round_seconds", Help: "Time that this node took to confirm with the leader that its state is current.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}, []string{"outcome"}),
 		settled: factory.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "keyquorum_revocation_seconds", Help: "Time until revocations were final, by outcome: all nodes applied them, or the state of a silent node expired.",
+			Name: "keyquorum_revocation_seconds", Help: "Time until a revocation was final: all nodes applied it, or the state of an unresponsive node expired.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30},
 		}, []string{"outcome"}),
 		slow:            newSlowRevocations(factory),
@@ -52,7 +52,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 		deleted:         counter("keyquorum_old_keys_deleted_total", "Old keys that this node deleted as the leader because their last token had expired."),
 		expiredSessions: counter("keyquorum_sessions_expired_total", "Sessions that this node ended as the leader because their last token had expired."),
 		surplus:         counter("keyquorum_sessions_surplus_total", "Sessions that this node ended as the leader because their user had too many."),
-		rewrapped:       counter("keyquorum_keys_rewrapped_total", "Keys that this node re-sealed as the leader under the primary master key."),
+		rewrapped:       counter("keyquorum_keys_rewrapped_total", "Keys that this node re-encrypted as the leader with the primary master key."),
 	}
 	// A series that first appears with the value 1 has no rate, so an alert would miss the first event.
 	m.rounds.WithLabelValues("fresh")
@@ -69,7 +69,7 @@ func (n *Node) watchMetrics() {
 		name, help string
 		value      func() float64
 	}{
-		{"keyquorum_raft_leading", "1 while this node leads.", func() float64 { return boolValue(n.leading.Load()) }},
+		{"keyquorum_raft_leading", "1 while this node is the leader.", func() float64 { return boolValue(n.leading.Load()) }},
 		{"keyquorum_raft_has_leader", "1 while this node knows a leader.", func() float64 { return boolValue(n.raft.LeaderID() != "") }},
 		{"keyquorum_raft_term", "Raft's current term.", func() float64 { return float64(n.raft.CurrentTerm()) }},
 		{"keyquorum_raft_commit_index", "Highest log index known to be committed.", func() float64 { return float64(n.raft.CommitIndex()) }},
@@ -78,7 +78,7 @@ func (n *Node) watchMetrics() {
 		{"keyquorum_raft_catching_up", "1 while this node receives a snapshot, or is too far behind to verify.", func() float64 {
 			return boolValue(n.catchingUp() != "")
 		}},
-		{"keyquorum_raft_followers_catching_up", "Followers of this node that catch up from a snapshot.", func() float64 {
+		{"keyquorum_raft_followers_catching_up", "Followers that are catching up from this node's snapshot.", func() float64 {
 			return float64(len(n.raft.Transport.CatchingUp()))
 		}},
 		{"keyquorum_voters", "Voters in Raft's configuration.", func() float64 { return float64(len(n.raft.Voters())) }},
@@ -87,16 +87,16 @@ func (n *Node) watchMetrics() {
 			return float64(n.fsm.View().DormantCount())
 		}},
 		{"keyquorum_keys", "Keys and refresh secrets of all sessions.", func() float64 { return float64(n.fsm.View().KeyCount()) }},
-		{"keyquorum_revision", "Revision of the state.", func() float64 { return float64(n.fsm.View().Revision()) }},
-		{"keyquorum_lease_callers", "Callers that verify tokens from their own memory because this node lets them.", func() float64 { return float64(n.leases.Callers()) }},
+		{"keyquorum_revision", "Revision of the replicated state.", func() float64 { return float64(n.fsm.View().Revision()) }},
+		{"keyquorum_lease_callers", "Clients and gateways that hold a lease from this node, and may cache tokens.", func() float64 { return float64(n.leases.Callers()) }},
 		{"keyquorum_lease_holders_pending", "Lease holders that have yet to acknowledge an ended key.", n.pendingHolders},
 		{"keyquorum_ready", "1 while this node is ready.", func() float64 { return boolValue(n.Ready() == nil) }},
-		{"keyquorum_staleness_seconds", "Maximum age of this node's state; -1 if it is unknown.", n.staleness},
+		{"keyquorum_staleness_seconds", "Upper bound on the age of this node's state; -1 if unknown.", n.staleness},
 		{"keyquorum_clock_known", "1 while this node knows the cluster's time.", func() float64 { _, known := n.clock.Now(); return boolValue(known) }},
-		{"keyquorum_log_ahead_seconds", "How far the log's time is ahead of the voters' clocks, so that no token is issued; 0 if it is right.", func() float64 { return n.logTime.Ahead().Seconds() }},
-		{"keyquorum_keys_to_rewrap", "Keys that are not sealed under the primary master key.", func() float64 { return float64(n.fsm.View().SealedElsewhere()) }},
-		{"keyquorum_keyring_provider_up", "1 unless this node's last request to the provider of the master keyring failed.", func() float64 { return boolValue(n.watcher.Reachable()) }},
-		{"keyquorum_keyring_refused", "1 while the provider returns a master keyring that this node refuses.", func() float64 { return boolValue(n.watcher.Refused()) }},
+		{"keyquorum_log_ahead_seconds", "How far the log's time is ahead of the voters' clocks. Above 0, no token is issued.", func() float64 { return n.logTime.Ahead().Seconds() }},
+		{"keyquorum_keys_to_rewrap", "Keys that are not yet encrypted with the primary master key.", func() float64 { return float64(n.fsm.View().SealedElsewhere()) }},
+		{"keyquorum_keyring_provider_up", "1 if this node's last attempt to read the keyring succeeded.", func() float64 { return boolValue(n.watcher.Reachable()) }},
+		{"keyquorum_keyring_refused", "1 while this node refuses a changed keyring, and uses the previous one.", func() float64 { return boolValue(n.watcher.Refused()) }},
 		{"keyquorum_audit_head", "Number of the last record in the audit chain, as far as this node has applied the log.", func() float64 { return float64(n.fsm.View().AuditHead().Sequence) }},
 		{"keyquorum_audit_stored", "Number of the last audit record in this node's files.", func() float64 { return float64(n.trail.Health().Head) }},
 		{"keyquorum_audit_waiting", "Audit records that are waiting to be written.", func() float64 { return float64(n.trail.Health().Waiting) }},

@@ -204,7 +204,7 @@ func (n *Node) build() {
 		Leader: leader, State: n.fsm.State, Age: n.freshness.Age, Propose: n.propose, Settle: n.settle,
 		Now: n.logTime.Now, Last: n.logTime.Last, Serving: n.serving,
 	}
-	n.Services.Access = n.access
+	n.Services.Access, n.Services.Inspect = n.access, inspector{tokens, n}
 	n.Services.Backup = &backups.Service{Node: backupSource{n}, Keyring: n.cfg.Keyring, Logger: n.log}
 	n.Services.Audit, n.Services.PeerAudit = audit, audit
 	n.Services.Clock = clock.Service{Self: n.cfg.ID, Wall: n.cfg.Wall, Carried: n.clock.Carried, Heard: n.reach.Heard}
@@ -249,8 +249,11 @@ func (n *Node) buildServers() {
 	cfg := rpc.Config{
 		Services: n.Services, Name: n.cfg.Name, Ready: n.Ready, Live: n.Live, MayBeMember: n.members.MayBeMember,
 		Logger: n.log, Registry: n.cfg.Registry, Hosts: n.hosts(n.cfg.RPCListener), Refused: n.cfg.Refused,
-		OmitProbes: n.cfg.ProbeListener != nil, Limits: rpc.Limits{CallerRate: n.cfg.CallerRate, CallerRequests: n.cfg.CallerRequests},
-		Overload: &n.overload,
+		OmitProbes: n.cfg.ProbeListener != nil, Overload: &n.overload,
+		Limits: rpc.Limits{
+			CallerRate: n.cfg.CallerRate, CallerRequests: n.cfg.CallerRequests,
+			Streams: max(1, n.cfg.MaxConns/2), // each keeps a connection busy
+		},
 	}
 	if n.cfg.Certs != nil {
 		cfg.Bearer = n.access.Bearer

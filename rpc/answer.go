@@ -23,6 +23,9 @@ func AnswerHeader(ctx context.Context) http.Header {
 	return make(http.Header) // nobody reads them
 }
 
+// HasAnswerHeader reports whether anyone can read AnswerHeader. A call on a stream has no headers.
+func HasAnswerHeader(ctx context.Context) bool { return callOf(ctx).header != nil }
+
 // WithAnswerHeader returns a context for a call that does not come over the network. The service puts its headers into h.
 func WithAnswerHeader(ctx context.Context, h http.Header) context.Context {
 	c := *callOf(ctx)

@@ -33,6 +33,11 @@ type call struct {
 	header http.Header
 	// reauthorize returns an error if the caller may no longer have an answer. It is nil if nothing can have changed during the request.
 	reauthorize func() error
+	// request and control are set for the request that opens a stream.
+	request *http.Request
+	control *http.ResponseController
+	// willWait is set while the reader of a stream serves the call.
+	willWait func()
 }
 
 type callKey struct{}

@@ -19,8 +19,8 @@ import (
 type callers struct {
 	// rate is requests per second; zero for no limit.
 	rate int
-	// most is requests at a time, of each class; zero for three quarters of the class's limit. Follows always have that: most of them only wait,
-	// and a revocation waits for a caller that cannot ask.
+	// most is requests at a time, of each class; zero for three quarters of the class's limit. Follows and streams
+	// always have that: most of them only wait, and a revocation waits for a caller that cannot ask.
 	most int64
 
 	mu    sync.Mutex
@@ -57,7 +57,7 @@ func (c *callers) acquire(who *caller, in *limit) *connect.Error {
 		}
 	}
 	most := in.most - in.most/4
-	if in.class != follows {
+	if in.class != follows && in.class != streams {
 		most = cmp.Or(c.most, most)
 	}
 	if u.requests[in.class] >= most {

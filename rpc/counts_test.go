@@ -74,6 +74,9 @@ func TestEveryListIsCountedBeforeItIsDecoded(t *testing.T) {
 		}
 	}
 	for procedure, method := range rpc.Methods {
+		if method.IsStreamingClient() {
+			continue // see TestABadMessageEndsAStream
+		}
 		for _, path := range listsOf(method.Input(), nil) {
 			field := path[0].JSONName()
 			for encoding, marshal := range encodings {

@@ -110,6 +110,10 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer to.limit.release()
+	if to.limit.class == streams && r.Method == http.MethodPost {
+		e.openStream(w, r, c)
+		return
+	}
 	e.metrics.inFlight.Inc()
 	defer e.metrics.inFlight.Dec()
 	if known && r.Method == http.MethodPost {
@@ -131,9 +135,25 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer to.workers.release()
 	e.answer(w, r, to, known)
 	if !c.reached {
-		e.reportRefusal(r, c, known, "undecoded")
+		e.reportUnreached(r, c, known)
 	}
 	flush(w, r)
+}
+
+// openStream serves a request whose body is read while its response is written.
+func (e *edge) openStream(w http.ResponseWriter, r *http.Request, c *call) {
+	e.metrics.streams.Inc()
+	defer e.metrics.streams.Dec()
+	c.id = c.id[:min(len(c.id), maxStreamID)]
+	c.request, c.control = r, http.NewResponseController(w)
+	// Connect allows streams only over HTTP/2, which takes twice as long for a lone call. HTTP/1.1 can do it too.
+	if r.ProtoMajor == 1 && c.control.EnableFullDuplex() == nil {
+		w.Header().Set("Connection", "close")
+		r.ProtoMajor = 2
+	}
+	if e.next.ServeHTTP(w, r); !c.reached {
+		e.reportUnreached(r, c, true)
+	}
 }
 
 // classify returns the route of a request, and notes its kind in c.
@@ -162,6 +182,8 @@ func (e *edge) answer(w http.ResponseWriter, r *http.Request, to route, known bo
 	switch {
 	case r.URL.Path == legacy.WatchRoute: // within the limit and the timeout of unknown requests
 		legacy.Watch(e, w, r)
+	case r.URL.Path == "/" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
+		greet(w)
 	case !known:
 		http.Error(w, "there is no such RPC: send a POST request to a path such as /keyquorum.v1.TokenService/Verify", http.StatusNotFound)
 	case r.Method != http.MethodPost:
@@ -209,15 +231,25 @@ func flush(w http.ResponseWriter, r *http.Request) {
 
 // refuseForLimit answers a request that is beyond a limit. Callers of no known procedure are cut off.
 func (e *edge) refuseForLimit(w http.ResponseWriter, r *http.Request, c *call, full *limit, known bool) {
-	full.logged.Do(func() {
-		e.log.LogAttrs(r.Context(), slog.LevelWarn, "requests are refused: too many at a time",
-			slog.String("kind", full.name), slog.Int64("most", full.most))
-	})
 	if !known {
+		e.logFull(r.Context(), full)
 		panic(http.ErrAbortHandler)
 	}
+	e.refuseUnread(w, r, c, e.beyondLimit(r.Context(), c, full))
+}
+
+// beyondLimit reports that a call exceeds a limit of the node, and returns its error.
+func (e *edge) beyondLimit(ctx context.Context, c *call, full *limit) *connect.Error {
+	e.logFull(ctx, full)
 	e.metrics.noteOverload(c)
-	e.refuseUnread(w, r, c, overloaded(full.name, fmt.Errorf("the limit is %d", full.most)))
+	return overloaded(full.name, fmt.Errorf("the limit is %d", full.most))
+}
+
+func (e *edge) logFull(ctx context.Context, full *limit) {
+	full.logged.Do(func() {
+		e.log.LogAttrs(ctx, slog.LevelWarn, "requests are refused: too many at a time",
+			slog.String("kind", full.name), slog.Int64("most", full.most))
+	})
 }
 
 // refuseUnread answers a request without reading its body. It does not count against the limit of other requests.
@@ -247,19 +279,24 @@ func (e *edge) refuse(w http.ResponseWriter, r *http.Request, c *call, err *conn
 	case connect.CodeResourceExhausted, connect.CodeUnavailable, connect.CodeUnauthenticated, connect.CodePermissionDenied:
 		code = err.Code().String()
 	}
-	e.reportRefusal(r, c, true, code)
+	e.reportRefusal(r, r.URL.Path, c, code)
 	flush(w, r)
 }
 
-// reportRefusal logs and counts a request that did not reach the interceptor.
-func (e *edge) reportRefusal(r *http.Request, c *call, known bool, code string) {
-	if !known {
-		e.log.LogAttrs(r.Context(), slog.LevelDebug, "no such procedure",
-			slog.String("request_id", c.id), slog.String("source", host(r.RemoteAddr)))
+// reportUnreached reports a request that connect has answered without the interceptor, or that has no procedure.
+func (e *edge) reportUnreached(r *http.Request, c *call, known bool) {
+	if known {
+		e.reportRefusal(r, r.URL.Path, c, "undecoded")
 		return
 	}
-	e.metrics.requests.WithLabelValues(r.URL.Path, code).Inc()
+	e.log.LogAttrs(r.Context(), slog.LevelDebug, "no such procedure",
+		slog.String("request_id", c.id), slog.String("source", host(r.RemoteAddr)))
+}
+
+// reportRefusal logs and counts a call that did not reach the interceptor.
+func (e *edge) reportRefusal(r *http.Request, procedure string, c *call, code string) {
+	e.metrics.requests.WithLabelValues(procedure, code).Inc()
 	e.log.LogAttrs(r.Context(), slog.LevelDebug, "request refused",
-		slog.String("procedure", r.URL.Path), slog.String("code", code),
+		slog.String("procedure", procedure), slog.String("code", code),
 		slog.String("request_id", c.id), slog.String("source", host(r.RemoteAddr)))
 }

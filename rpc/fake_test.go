@@ -50,7 +50,7 @@ func (n *fakeNode) config() rpc.Config {
 		Services: rpc.Services{
 			Watches: n,
 			Tokens:  n, Sessions: n, Leases: n, Cluster: n, Settings: n, Keyring: n, Access: n, Backup: n, Audit: audit, Clock: n, Freshness: n, Membership: n, PeerAudit: n,
-			Upgrade: n, Recovery: n, Logins: n,
+			Upgrade: n, Recovery: n, Logins: n, Inspect: n,
 		},
 		Name: "n1", Ready: func() error { return n.ready }, Live: func() error { return n.live }, MayBeMember: n.mayBeMember,
 		Registry: prometheus.NewRegistry(),
@@ -215,6 +215,14 @@ func (n *fakeNode) RetireMasterKey(ctx context.Context, req *v1.RetireMasterKeyR
 
 func (n *fakeNode) CreateAPIToken(ctx context.Context, req *v1.CreateAPITokenRequest) (*v1.CreateAPITokenResponse, error) {
 	return answer(ctx, n, req, &v1.CreateAPITokenResponse{Token: "kq_x", Id: "x"})
+}
+
+func (n *fakeNode) Activity(ctx context.Context, req *v1.ActivityRequest) (*v1.ActivityResponse, error) {
+	return answer(ctx, n, req, &v1.ActivityResponse{})
+}
+
+func (n *fakeNode) UserSessions(ctx context.Context, req *v1.UserSessionsRequest) (*v1.UserSessionsResponse, error) {
+	return answer(ctx, n, req, &v1.UserSessionsResponse{})
 }
 
 func (n *fakeNode) Alive(ctx context.Context, req *v1.AliveRequest) (*v1.AliveResponse, error) {

@@ -7,10 +7,12 @@ import (
 
 	"connectrpc.com/connect"
 	"golang.org/x/time/rate"
+
+	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
 // NewHandler serves all services by Connect, gRPC, gRPC-Web and plain POST of JSON, and also the probes unless cfg.OmitProbes is
-// set. It panics if cfg is not valid.
+// set. It always serves gRPC's health checks and reflection. It panics if cfg is not valid.
 //
 // A request passes the edge (request id, access, limits, size), connect (protocol and decoding) and the interceptor (timeout,
 // validation, errors, log, metrics) before it reaches a service.
@@ -28,13 +30,14 @@ func NewHandler(cfg Config) http.Handler {
 	services := http.NewServeMux()
 	cfg.Services.mount(services, options(guard))
 	rpcs := newEdge(services, cfg.Logger, metrics, cfg.Limits, who)
+	services.Handle(keyquorumv1connect.NewCallServiceHandler(
+		&streamService{rpcs, guard, cfg.Services.streamedMethods()},
+		options(guard), connect.WithReadMaxBytes(maxStreamMessage)))
 	rpcs.aliases = newAliases(cfg.Services, guard)
-	if cfg.OmitProbes {
-		return rpcs
-	}
+	mountReflection(services, rpcs, guard)
 	probes := newProbes(cfg, who)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isProbe(r) {
+		if isHealthCheck(r) || !cfg.OmitProbes && isProbe(r) {
 			probes.ServeHTTP(w, r)
 		} else {
 			rpcs.ServeHTTP(w, r)

@@ -12,6 +12,7 @@ import (
 
 	"connectrpc.com/connect"
 	"golang.org/x/time/rate"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
@@ -29,28 +30,54 @@ type guard struct {
 
 var _ connect.Interceptor = (*guard)(nil)
 
+// incoming is a decoded request, or a call on a stream.
+type incoming struct {
+	procedure, source string
+	header            http.Header // nil on a stream
+	msg               proto.Message
+	// fault is why msg could not be decoded.
+	fault error
+}
+
 // WrapUnary implements connect.Interceptor.
 func (g *guard) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, req connect.AnyRequest) (res connect.AnyResponse, err error) {
-		err = g.observe(ctx, req.Spec(), req.Peer(), func() (invalid string, err error) {
-			ctx, cancel := context.WithTimeout(ctx, MaxTimeout)
-			defer cancel()
-			if err := g.prepare(ctx, req); err != nil {
-				return "", err
-			}
+	return func(ctx context.Context, req connect.AnyRequest) (res connect.AnyResponse, _ error) {
+		ctx, cancel := context.WithTimeout(ctx, MaxTimeout)
+		defer cancel()
+		msg := req.Any().(proto.Message) //nolint:forcetypeassert // connect has no other messages
+		in := incoming{req.Spec().Procedure, req.Peer().Addr, req.Header(), msg, decodeFault(msg)}
+		if err := g.serve(ctx, in, func(ctx context.Context) (_ proto.Message, err error) {
 			if res, err = next(ctx, req); err != nil {
+				return nil, err
+			}
+			return res.Any().(proto.Message), nil //nolint:forcetypeassert // as above
+		}); err != nil {
+			return nil, err
+		}
+		return res, nil
+	}
+}
+
+// serve calls answer if the request is valid and within the caller's scope.
+func (g *guard) serve(
+	ctx context.Context, in incoming, answer func(context.Context) (proto.Message, error),
+) *connect.Error {
+	return g.observe(ctx, in.procedure, in.source, func() (invalid string, err error) {
+		if err := g.prepare(ctx, in); err != nil {
+			return "", err
+		}
+		res, err := answer(ctx)
+		if err != nil {
+			return "", err
+		}
+		// The log refuses a write of a revoked API token. A read may have waited since the token was revoked.
+		if class := procedures[in.procedure].class; class != writes && class != revocations {
+			if err := Reauthorize(ctx); err != nil {
 				return "", err
 			}
-			// The log refuses a write of a revoked API token. A read may have waited since the token was revoked.
-			if class := procedures[req.Spec().Procedure].class; class != writes && class != revocations {
-				if err := Reauthorize(ctx); err != nil {
-					return "", err
-				}
-			}
-			return g.metrics.countVerdicts(res.Any()), nil
-		})
-		return res, err
-	}
+		}
+		return g.metrics.countVerdicts(res), nil
+	})
 }
 
 // WrapStreamingClient implements connect.Interceptor: there is no client here.
@@ -58,19 +85,25 @@ func (*guard) WrapStreamingClient(next connect.StreamingClientFunc) connect.Stre
 	return next
 }
 
-// WrapStreamingHandler implements connect.Interceptor. No service has streams.
-func (*guard) WrapStreamingHandler(connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
-	return func(context.Context, connect.StreamingHandlerConn) error {
-		return connect.NewError(connect.CodeUnimplemented, errors.New("streams are not supported"))
+// WrapStreamingHandler implements connect.Interceptor. It reports the end of a stream, whose calls pass serve.
+func (g *guard) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
+		serve := func() (string, error) { return "", next(ctx, conn) }
+		if err := g.observe(ctx, conn.Spec().Procedure, conn.Peer().Addr, serve); err != nil {
+			return err
+		}
+		return nil
 	}
 }
 
 // observe calls serve to answer a request, and logs and counts the outcome. It returns serve's error with its code. A panic becomes
 // an error. invalid is the reason why the token of a request is not valid, for the log.
-func (g *guard) observe(ctx context.Context, spec connect.Spec, peer connect.Peer, serve func() (invalid string, err error)) error {
+func (g *guard) observe(
+	ctx context.Context, procedure, source string, serve func() (invalid string, err error),
+) *connect.Error {
 	c := callOf(ctx)
 	c.reached = true
-	o := outcome{call: c, procedure: spec.Procedure, source: peer.Addr, code: "ok", level: slog.LevelDebug}
+	o := outcome{call: c, procedure: procedure, source: source, code: "ok", level: slog.LevelDebug}
 	start := time.Now()
 	o.invalid, o.err = g.recovered(serve)
 	o.took = time.Since(start)
@@ -83,7 +116,7 @@ func (g *guard) observe(ctx context.Context, spec connect.Spec, peer connect.Pee
 	}
 	wire := withRequestInfo(wireError(o.err), c.id)
 	challengeHeader(wire.Meta(), wire)
-	o.code, o.level = wire.Code().String(), levelOf(wire.Code(), c.forwarded || isPeer(spec.Procedure))
+	o.code, o.level = wire.Code().String(), levelOf(wire.Code(), c.forwarded || isPeer(procedure))
 	g.report(ctx, o)
 	return wire
 }
@@ -104,38 +137,33 @@ func (g *guard) recovered(serve func() (string, error)) (invalid string, err err
 }
 
 // prepare validates a request, and notes who asks for a write.
-func (g *guard) prepare(ctx context.Context, req connect.AnyRequest) (err error) {
-	c := callOf(ctx)
+func (g *guard) prepare(ctx context.Context, in incoming) (err error) {
+	if in.fault != nil {
+		return in.fault
+	}
+	c, p := callOf(ctx), procedures[in.procedure]
 	// Only the node that checks the API token's limits may unwrap. An older node finds no user in a wrapped token, and
 	// forwards it unchecked.
 	if !c.forwarded {
-		unwrap(req.Any())
+		unwrap(in.msg)
 	}
-	if err := g.check(ctx, req.Spec().Procedure, req.Any()); err != nil {
-		return err
-	}
-	if err := procedures[req.Spec().Procedure].scope(&c.who.limits, req.Any()); err != nil {
-		return err
-	}
-	if c.forwarded {
-		c.origin, err = g.forwardedBy(ctx, req.Header())
-		return err
-	}
-	c.origin = fsm.Origin{Actor: c.who.actor, Source: host(req.Peer().Addr), Node: g.node}
-	return c.who.checkFieldRoles(req.Any())
-}
-
-// check returns what is wrong with a request.
-func (g *guard) check(ctx context.Context, procedure string, msg any) error {
-	if err := decodeFault(msg); err != nil {
-		return err
-	}
-	if check := procedures[procedure].check; check != nil {
-		if err := check(msg); err != nil {
+	if p.check != nil {
+		if err := p.check(in.msg); err != nil {
 			return err
 		}
 	}
-	return g.checkSender(ctx, msg)
+	if err := g.checkSender(ctx, in.msg); err != nil {
+		return err
+	}
+	if err := p.scope(&c.who.limits, in.msg); err != nil {
+		return err
+	}
+	if c.forwarded {
+		c.origin, err = g.forwardedBy(ctx, in.header)
+		return err
+	}
+	c.origin = fsm.Origin{Actor: c.who.actor, Source: host(in.source), Node: g.node}
+	return c.who.checkFieldRoles(in.msg)
 }
 
 // panicError is a panic of the code that answers requests.

@@ -26,6 +26,9 @@ type Limits struct {
 	Workers int
 	// Follows are those of callers that keep verdicts, most of which wait for news; 16384.
 	Follows int
+	// Streams are the open streams of CallService, whose calls count in their own classes; 1024. Callers that get none
+	// send requests, so a refusal is no overload.
+	Streams int
 	// Forwards are writes that other nodes forward; 1024. Revocations have a separate limit of the same size.
 	Forwards int
 	// Peers are other requests of nodes; 256. Tick and Applied, which freshness and revocation depend on, have separate limits of
@@ -38,7 +41,8 @@ type Limits struct {
 }
 
 func (l Limits) validate() error {
-	if min(l.Reads, l.Writes, l.Revocations, l.Bulk, l.Workers, l.Follows, l.Forwards, l.Peers, l.CallerRate, l.CallerRequests) < 0 {
+	if min(l.Reads, l.Writes, l.Revocations, l.Bulk, l.Workers, l.Follows, l.Streams, l.Forwards, l.Peers,
+		l.CallerRate, l.CallerRequests) < 0 {
 		return errors.New("rpc: Config.Limits must not be negative")
 	}
 	return nil
@@ -46,6 +50,9 @@ func (l Limits) validate() error {
 
 // maxRefusals limits the refusals that are sent at a time.
 const maxRefusals = 1024
+
+// streamKind names the limit on streams.
+const streamKind = "stream"
 
 // class groups the procedures that share a limit on the requests at a time.
 type class int
@@ -57,6 +64,7 @@ const (
 	bulk
 	sessions
 	follows
+	streams
 	forwards // writes that other nodes forward
 	forwardedRevocations
 	peers
@@ -84,6 +92,7 @@ func newLimits(l Limits) (all [classes]*limit) {
 	}{
 		reads: {"read", cmp.Or(l.Reads, 2048)}, writes: {"write", cmp.Or(l.Writes, 1024)}, revocations: {"revocation", cmp.Or(l.Revocations, 512)},
 		bulk: {"bulk", cmp.Or(l.Bulk, 64)}, follows: {"follow", cmp.Or(l.Follows, 16384)}, forwards: {"forwarded", cmp.Or(l.Forwards, 1024)},
+		streams:              {streamKind, cmp.Or(l.Streams, 1024)},
 		sessions:             {"sessions", cmp.Or(l.Bulk, 512)},
 		forwardedRevocations: {"forwarded revocation", cmp.Or(l.Forwards, 1024)},
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	"google.golang.org/protobuf/proto"
 
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -16,6 +17,7 @@ type metrics struct {
 	duration *prometheus.HistogramVec
 	verdicts *prometheus.CounterVec
 	inFlight prometheus.Gauge
+	streams  prometheus.Gauge
 	panics   prometheus.Counter
 
 	overloaded *prometheus.CounterVec
@@ -28,16 +30,16 @@ func newMetrics(reg prometheus.Registerer, overload *Overload) *metrics {
 		overload: overload,
 		requests: with.NewCounterVec(prometheus.CounterOpts{
 			Name: "keyquorum_rpc_requests_total",
-			Help: "Requests answered, by procedure and code; \"undecoded\" are those that broke the protocol itself.",
+			Help: "Completed requests. The code \"undecoded\" means a protocol error.",
 		}, []string{"procedure", "code"}),
 		duration: with.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "keyquorum_rpc_duration_seconds",
-			Help:    "Time from a decoded request to its answer.",
+			Help:    "Time from a decoded request to its response. For Stream and Follow, how long they were open.",
 			Buckets: []float64{.00005, .0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 30},
 		}, []string{"procedure"}),
 		verdicts: with.NewCounterVec(prometheus.CounterOpts{
 			Name: "keyquorum_verdicts_total",
-			Help: "Tokens verified, by reason; NONE are the valid ones.",
+			Help: "Tokens that this node verified. The reason NONE means valid.",
 		}, []string{"reason"}),
 		overloaded: with.NewCounterVec(prometheus.CounterOpts{
 			Name: "keyquorum_rpc_overloaded_total",
@@ -45,11 +47,15 @@ func newMetrics(reg prometheus.Registerer, overload *Overload) *metrics {
 		}, []string{"kind"}),
 		inFlight: with.NewGauge(prometheus.GaugeOpts{
 			Name: "keyquorum_rpc_in_flight",
-			Help: "Requests from their first byte until their answer is sent.",
+			Help: "Requests in progress.",
+		}),
+		streams: with.NewGauge(prometheus.GaugeOpts{
+			Name: "keyquorum_rpc_streams",
+			Help: "Open call streams. Their calls are counted as requests.",
 		}),
 		panics: with.NewCounter(prometheus.CounterOpts{
 			Name: "keyquorum_rpc_panics_total",
-			Help: "Requests that ended in a panic of the node.",
+			Help: "Requests whose handler panicked.",
 		}),
 	}
 	// These are there from the start, at zero.
@@ -79,7 +85,7 @@ func (m *metrics) count(o outcome) {
 
 // countVerdicts counts the verdicts in a response. If the response is about a single token that is not valid, it returns the
 // reason.
-func (m *metrics) countVerdicts(res any) (invalid string) {
+func (m *metrics) countVerdicts(res proto.Message) (invalid string) {
 	switch res := res.(type) {
 	case *v1.VerifyResponse:
 		reason := res.GetReason().String()

@@ -40,8 +40,13 @@ func (o *Overload) Warnings() []string {
 
 // noteOverload records that a request is refused because of a limit, and asks the caller to back off.
 func (m *metrics) noteOverload(c *call) {
-	c.header.Set("Retry-After", "1")
+	if c.header != nil {
+		c.header.Set("Retry-After", "1")
+	}
 	m.overloaded.WithLabelValues(c.kind).Inc()
+	if c.kind == streamKind {
+		return // its caller goes on with requests
+	}
 	m.overload.mu.Lock()
 	defer m.overload.mu.Unlock()
 	m.overload.at, m.overload.kind, m.overload.caller = time.Now(), c.kind, c.who.actor

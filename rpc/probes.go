@@ -26,17 +26,18 @@ const (
 	scrapeTimeout = 5 * time.Second
 )
 
-// probes serves /livez, /readyz and /metrics. Whether a node is alive and ready is no secret.
+// probes serves /livez, /readyz, /metrics and health. Whether a node is alive and ready is no secret.
 type probes struct {
 	cfg     Config
 	access  access
 	metrics http.Handler
+	health  *health
 	// texts limits the answers that are being sent, and scrapes those with metrics.
 	texts, scrapes *limit
 }
 
 // ProbeHandler serves /livez, /readyz and /metrics without the services, to anybody who asks for one of cfg.Hosts. It panics if cfg
-// is not valid.
+// is not valid. It also serves gRPC's health checks.
 func ProbeHandler(cfg Config) http.Handler {
 	if err := cfg.Validate(); err != nil {
 		panic(err)
@@ -49,6 +50,7 @@ func newProbes(cfg Config, who access) *probes {
 		promhttp.HandlerOpts{MaxRequestsInFlight: maxGathering})
 	return &probes{
 		cfg: cfg, access: who, texts: newLimit("probe", maxRefusals), scrapes: newLimit("metrics", maxScrapes),
+		health: newHealth(cfg),
 		// It buffers the answer, so that a caller that does not read it keeps no other from gathering.
 		metrics: http.TimeoutHandler(gathered, scrapeTimeout, "gathering the metrics took too long"),
 	}
@@ -62,6 +64,8 @@ func isProbe(r *http.Request) bool {
 
 func (p *probes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
+	case isHealthCheck(r):
+		p.health.ServeHTTP(w, r)
 	case !isProbe(r):
 		p.answer(w, r, http.StatusNotFound, "not found")
 	case r.URL.Path == metricsPath:

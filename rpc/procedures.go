@@ -63,6 +63,8 @@ var procedures = map[string]procedure{
 	keyquorumv1connect.LeaseServiceFollowProcedure: {follows, verifier, anyLimits, checked(checkFollow)},
 	keyquorumv1connect.WatchServiceAliveProcedure:  {reads, verifier, anyLimits, checked(checkAlive)},
 
+	keyquorumv1connect.CallServiceStreamProcedure: {streams, anyRole, anyLimits, nil}, // each call has its own row
+
 	keyquorumv1connect.SessionServiceListProcedure:            {bulk, operator, noLimits, checked(checkListSessions)},
 	keyquorumv1connect.SessionServiceRotateProcedure:          {writes, revoker, scoped(limitUser), checked(checkRotate)},
 	keyquorumv1connect.SessionServiceRevokeEverybodyProcedure: {revocations, operator, noLimits, nil},
@@ -84,6 +86,9 @@ var procedures = map[string]procedure{
 	keyquorumv1connect.KeyringServiceRetireMasterKeyProcedure: {writes, operator, noLimits, checked(checkRetireMasterKey)},
 
 	keyquorumv1connect.BackupServiceCreateBackupProcedure: {bulk, operator, noLimits, nil},
+
+	keyquorumv1connect.InspectServiceActivityProcedure:     {bulk, metricsRoles, noLimits, nil},
+	keyquorumv1connect.InspectServiceUserSessionsProcedure: {sessions, viewer, scoped(limitUser), checked(checkUser)},
 
 	keyquorumv1connect.AuditServiceListProcedure: {bulk, auditor, noLimits, checked(checkPage)},
 
@@ -111,10 +116,10 @@ func checked[Req any](check func(Req) error) func(any) error {
 var methods = func() map[string]protoreflect.MethodDescriptor {
 	all := make(map[string]protoreflect.MethodDescriptor)
 	for _, file := range []protoreflect.FileDescriptor{
-		v1.File_keyquorum_v1_recovery_proto,
+		v1.File_keyquorum_v1_recovery_proto, v1.File_keyquorum_v1_inspect_proto,
 		v1.File_keyquorum_v1_backup_proto, v1.File_keyquorum_v1_login_proto,
 		v1.File_keyquorum_v1_token_proto, v1.File_keyquorum_v1_session_proto, v1.File_keyquorum_v1_lease_proto, v1.File_keyquorum_v1_cluster_proto,
-		v1.File_keyquorum_v1_upgrade_proto, v1.File_keyquorum_v1_watch_proto,
+		v1.File_keyquorum_v1_upgrade_proto, v1.File_keyquorum_v1_watch_proto, v1.File_keyquorum_v1_call_proto,
 		v1.File_keyquorum_v1_access_proto, v1.File_keyquorum_v1_audit_proto, peerv1.File_keyquorum_peer_v1_peer_proto,
 	} {
 		for s := range file.Services().Len() {

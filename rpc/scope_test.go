@@ -16,7 +16,7 @@ import (
 )
 
 func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
-	unrestricted := []string{"Verify", "VerifyBatch", "Follow", "Alive", "Members"}
+	unrestricted := []string{"Verify", "VerifyBatch", "Follow", "Alive", "Members", "Stream"} // its calls have scopes
 	for name, method := range methods {
 		scope := procedures[name].scope
 		if scope == nil {

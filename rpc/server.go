@@ -2,7 +2,9 @@ package rpc
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
+	"net"
 	"net/http"
 	"time"
 
@@ -37,7 +39,10 @@ func NewServer(h http.Handler, cfg ServerConfig) *http.Server {
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
-	return &http.Server{
+	life, shutDown := context.WithCancel(context.Background()) //nolint:forbidigo // it is the root of all requests
+	base := context.WithValue(context.WithoutCancel(life), lifeKey{}, life)
+	server := &http.Server{
+		BaseContext: func(net.Listener) context.Context { return base },
 		Handler:     h,
 		Protocols:   protocols,
 		ConnContext: limits.accept,
@@ -66,5 +71,25 @@ func NewServer(h http.Handler, cfg ServerConfig) *http.Server {
 			PingTimeout:      15 * time.Second,
 			WriteByteTimeout: 15 * time.Second,
 		},
+	}
+	server.RegisterOnShutdown(shutDown)
+	return server
+}
+
+// lifeKey is the context key of a context that ends when the server begins to shut down.
+type lifeKey struct{}
+
+// whenShuttingDown calls do when the server of a request begins to shut down. stop prevents that, or waits for it.
+func whenShuttingDown(ctx context.Context, do func()) (stop func()) {
+	life, ok := ctx.Value(lifeKey{}).(context.Context)
+	if !ok {
+		return func() {}
+	}
+	done := make(chan struct{})
+	prevent := context.AfterFunc(life, func() { defer close(done); do() })
+	return func() {
+		if !prevent() {
+			<-done
+		}
 	}
 }

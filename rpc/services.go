@@ -27,6 +27,8 @@ type Services struct {
 	Audit    keyquorumv1connect.AuditServiceHandler
 	// Watches is optional.
 	Watches keyquorumv1connect.WatchServiceHandler
+	// Inspect is optional.
+	Inspect keyquorumv1connect.InspectServiceHandler
 	// Backup is optional.
 	Backup keyquorumv1connect.BackupServiceHandler
 	// Upgrade is not served if it is nil.
@@ -58,6 +60,9 @@ func (s Services) mount(mux *http.ServeMux, opts connect.HandlerOption) {
 	}
 	if s.Watches != nil {
 		mux.Handle(keyquorumv1connect.NewWatchServiceHandler(s.Watches, opts))
+	}
+	if s.Inspect != nil {
+		mux.Handle(keyquorumv1connect.NewInspectServiceHandler(s.Inspect, opts))
 	}
 	if s.Backup != nil {
 		mux.Handle(keyquorumv1connect.NewBackupServiceHandler(s.Backup, opts))

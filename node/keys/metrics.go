@@ -18,10 +18,10 @@ type metrics struct {
 func newMetrics(registry prometheus.Registerer) metrics {
 	factory := promauto.With(registry)
 	kind := factory.NewCounterVec(prometheus.CounterOpts{
-		Name: "keyquorum_logins_total", Help: "Logins with a refresh token that this node carried out as the leader.",
+		Name: "keyquorum_logins_total", Help: "Logins with a refresh token that this node handled as the leader.",
 	}, []string{"kind"}).WithLabelValues
 	outcome := factory.NewCounterVec(prometheus.CounterOpts{
-		Name: "keyquorum_refreshes_total", Help: "Refresh tokens that this node judged, by outcome.",
+		Name: "keyquorum_refreshes_total", Help: "Refresh tokens that this node checked, by outcome.",
 	}, []string{"outcome"}).WithLabelValues
 	return metrics{
 		logins: kind("login"), adoptions: kind("adoption"),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -91,6 +92,7 @@ func checkAge(age time.Duration, proved bool, bound time.Duration) error {
 
 // round waits for a freshness round. The number of requests that wait is limited.
 func (s *Service) round(ctx context.Context, urgent bool) error {
+	rpc.WillWait(ctx)
 	waiting := s.ahead
 	if urgent {
 		waiting = s.urgent

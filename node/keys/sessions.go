@@ -150,25 +150,36 @@ func coversUser(op fsm.Op) bool {
 
 // Sessions returns the sessions of a user that have valid tokens or can refresh, without key material.
 func (s *Service) Sessions(ctx context.Context, req *v1.SessionsRequest) (*v1.SessionsResponse, error) {
-	if err := s.cfg.Reading(); err != nil {
-		return nil, err
-	}
-	from, err := s.read(ctx, v1.VerifyRequest_LINEARIZABLE)
+	view, live, err := s.liveSessions(ctx, req.GetUser(), v1.VerifyRequest_LINEARIZABLE)
 	if err != nil {
 		return nil, err
+	}
+	return &v1.SessionsResponse{Sessions: messages(view, live), Revision: view.Revision()}, nil
+}
+
+// liveSessions returns the sessions of a user that have valid tokens or can refresh, and the state that has them.
+func (s *Service) liveSessions(
+	ctx context.Context, user string, level v1.VerifyRequest_Consistency,
+) (*fsm.View, []*fsm.Session, error) {
+	if err := s.cfg.Reading(); err != nil {
+		return nil, nil, err
+	}
+	from, err := s.read(ctx, level)
+	if err != nil {
+		return nil, nil, err
 	}
 	now, err := s.now(from)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	live := slices.DeleteFunc(from.view.Sessions(req.GetUser()), func(one *fsm.Session) bool {
+	live := slices.DeleteFunc(from.view.Sessions(user), func(one *fsm.Session) bool {
 		state, refreshes := from.view.RefreshState(one.User(), one.ID())
 		if refreshes {
 			return state.Until() <= now.Unix()
 		}
 		return one.LastExpiry <= now.UnixMilli()
 	})
-	return &v1.SessionsResponse{Sessions: messages(from.view, live), Revision: from.view.Revision()}, nil
+	return from.view, live, nil
 }
 
 // defaultPage is the number of sessions on a page.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strconv"
 	"time"
 
@@ -68,11 +69,8 @@ func (s *Service) verify(ctx context.Context, level v1.VerifyRequest_Consistency
 	if err != nil {
 		return nil, err
 	}
-	header := rpc.AnswerHeader(ctx)
-	header.Set(rpc.NodeHeader, s.cfg.Node)
-	header.Set(rpc.RevisionHeader, strconv.FormatUint(from.view.Revision(), 10))
-	if from.proved {
-		header.Set(rpc.StalenessHeader, strconv.FormatFloat(from.age.Seconds(), 'f', -1, 64)+"s")
+	if rpc.HasAnswerHeader(ctx) {
+		s.describe(rpc.AnswerHeader(ctx), from)
 	}
 	for i, raw := range tokens {
 		if reason := judged[i].verdict.GetReason(); reason != v1.VerifyResponse_NONE {
@@ -80,6 +78,15 @@ func (s *Service) verify(ctx context.Context, level v1.VerifyRequest_Consistency
 		}
 	}
 	return judged, nil
+}
+
+// describe names the node and the state that a response comes from.
+func (s *Service) describe(header http.Header, from reading) {
+	header.Set(rpc.NodeHeader, s.cfg.Node)
+	header.Set(rpc.RevisionHeader, strconv.FormatUint(from.view.Revision(), 10))
+	if from.proved {
+		header.Set(rpc.StalenessHeader, strconv.FormatFloat(from.age.Seconds(), 'f', -1, 64)+"s")
+	}
 }
 
 // judgeCaughtUp judges each token with the current state, which it returns as well. A node that is a little behind calls no valid token
@@ -105,6 +112,7 @@ func (s *Service) judgeCaughtUp(
 		}
 		return judged, from, nil
 	}
+	rpc.WillWait(ctx)
 	if s.early(ctx, from, tokens[0]) {
 		if from, err = s.readNow(level); err != nil {
 			return nil, from, err
