@@ -69,6 +69,7 @@ func (b *batcher) verify(ctx context.Context, token string) (*v1.VerifyResponse,
 	b.mu.Unlock()
 	select {
 	case <-shared.done:
+		b.leave(shared)
 	case <-ctx.Done():
 		b.leave(shared)
 		return b.alone(ctx, token) // returns the error for the end of ctx
@@ -112,7 +113,10 @@ func (b *batcher) join(ctx context.Context, token string, until time.Time) (*bat
 	return next, len(next.tokens) - 1
 }
 
-// leave is for a caller that gives up. The last one ends the request, and waits for that.
+// leave is for a caller that has its answer, or gives up. The last one ends the request, and waits for that.
+//
+// The request counts as under way until then. Under load, the other callers have joined the next batch by that time,
+// so batches stay large.
 func (b *batcher) leave(shared *batch) {
 	b.mu.Lock()
 	shared.callers--
@@ -126,6 +130,7 @@ func (b *batcher) leave(shared *batch) {
 	b.mu.Unlock()
 	if last {
 		<-shared.done
+		b.ended()
 	}
 }
 
@@ -137,8 +142,6 @@ func (b *batcher) send() {
 	next.timer.Stop()
 	go func() {
 		defer close(next.done)
-		defer b.ended()
-		defer next.cancel()
 		ctx, cancel := context.WithDeadline(next.ctx, next.until)
 		defer cancel()
 		res, err := b.nodes.VerifyBatch(ctx, &v1.VerifyBatchRequest{Tokens: next.tokens, Audience: b.audience, OmitClaims: true, CallerId: b.callerID()})

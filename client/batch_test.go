@@ -132,6 +132,30 @@ func TestVerificationsAtTheSameTimeTravelTogether(t *testing.T) {
 	}
 }
 
+// Callers that verify one token after another return from a batch together, and go on together.
+func TestBatchesStayLargeUnderLoad(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that callers run in turns
+	synctest.Test(t, func(t *testing.T) {
+		const callers, rounds = 64, 50
+		d := &distant{away: 300 * time.Microsecond}
+		kq, _ := d.client(t)
+		var all sync.WaitGroup
+		for i := range callers {
+			all.Go(func() {
+				for range rounds {
+					if _, err := kq.Verify(t.Context(), tokenOf(fmt.Sprint(i), "ok")); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		all.Wait()
+		if n := d.requests.Load(); n > rounds*7/2 { // two or three a round, and four if batches leave early
+			t.Errorf("%d requests in %d rounds", n, rounds)
+		}
+	})
+}
+
 // Each token has its own verdict or error, whatever is wrong with those that travel with it.
 func TestATokenHarmsNoOtherThatTravelsWithIt(t *testing.T) {
 	for _, bad := range []string{"expired", "new", "panic"} {

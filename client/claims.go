@@ -47,7 +47,7 @@ func takesRegistered(into any) bool {
 }
 
 func (v *Verified) decodeClaims(into any, without []string) error {
-	if v == nil || v.payload.Empty() {
+	if v == nil || v.payload() == "" {
 		return refused("verified", "it is nil, or made by hand: use the result of Verify, FromContext or FakeUser")
 	}
 	text, err := v.claimsJSON(without)
@@ -65,10 +65,10 @@ func (v *Verified) decodeClaims(into any, without []string) error {
 // claimsJSON returns the token's claims, except for the named ones.
 func (v *Verified) claimsJSON(without []string) ([]byte, error) {
 	if len(without) == 0 {
-		return base64.RawURLEncoding.DecodeString(v.payload.Reveal())
+		return base64.RawURLEncoding.DecodeString(v.payload())
 	}
 	var claims map[string]json.RawMessage
-	if err := decode(v.payload, &claims); err != nil {
+	if err := decode(v.payload(), &claims); err != nil {
 		return nil, err
 	}
 	for _, name := range without {
@@ -92,7 +92,7 @@ func encodeClaims(claims any, renews *Verified) (encoded *structpb.Struct, err e
 func dropCopied(claims map[string]*structpb.Value, renews *Verified) error {
 	var old structpb.Struct
 	if renews != nil {
-		if err := decode(renews.payload, &old); err != nil {
+		if err := decode(renews.payload(), &old); err != nil {
 			return err
 		}
 	}

@@ -72,12 +72,28 @@ type Config struct {
 	// token, 400 for ambiguous credentials, and 503 if the token cannot be verified now. The headers for the status are
 	// already set. err is for the log. By default the response is the status with its name.
 	Refuse func(w http.ResponseWriter, r *http.Request, status int, err error)
-	// MaxKept is how many verdicts the client keeps in memory, at about 1 KB each; by default 65,536. One on a long token counts as several.
-	// If it is negative, nodes verify every token.
+	// MaxKept is how many verdicts the client keeps in memory; by default 640,000. Each takes about 110 bytes, plus its
+	// user and session id. One with long names counts as several. If it is negative, nodes verify every token.
 	MaxKept int
 	// WrapTransport can add tracing and metrics to the requests that the client sends to nodes; nil adds nothing.
+	// So that it sees each call, the client then uses no call streams, unless CallStream says otherwise.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
+	// CallStream says whether verifications, logins, refreshes and lease renewals share one long-lived request to each
+	// node, which is several times faster. Where a node or proxy cannot stream, each call is a request of its own.
+	CallStream CallStreamMode
 }
+
+// CallStreamMode is a value of Config.CallStream.
+type CallStreamMode int
+
+const (
+	// CallStreamAuto uses call streams unless WrapTransport is set.
+	CallStreamAuto CallStreamMode = iota
+	// CallStreamOn also uses them with WrapTransport, which must then pass bodies on without buffering them.
+	CallStreamOn
+	// CallStreamOff sends a request for each call.
+	CallStreamOff
+)
 
 // Client asks the nodes of a cluster. If one does not answer, it asks another, where that is safe. A call ends with its context; without a
 // deadline, after 10 s, or 30 s for those that end sessions. A Client is safe for concurrent use.
@@ -110,7 +126,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, err
 	}
 	cfg.APIToken = "" // so that no printed Client has it
-	memory := newMemory(nodes, max(0, cmp.Or(cfg.MaxKept, 1<<16)))
+	memory := newMemory(nodes, max(0, cmp.Or(cfg.MaxKept, defaultKept)))
 	memory.log = newFailureLog(cfg.Logger)
 	batcher := &batcher{nodes: nodes, audience: cfg.Audience, callerID: memory.callerID}
 	return &Client{
@@ -127,6 +143,9 @@ func (c *Config) check() error {
 	}
 	if c.APIToken != "" && c.APITokenFile != "" {
 		faults = append(faults, errors.New("APIToken, APITokenFile: set one of them"))
+	}
+	if c.CallStream < CallStreamAuto || c.CallStream > CallStreamOff {
+		faults = append(faults, errors.New("CallStream: must be CallStreamAuto, CallStreamOn or CallStreamOff"))
 	}
 	return errors.Join(faults...)
 }
@@ -165,6 +184,9 @@ func (c *Config) options() []rpcclient.Option {
 	}
 	if c.WrapTransport != nil {
 		options = append(options, rpcclient.WithWrapper(c.WrapTransport))
+	}
+	if c.CallStream == CallStreamOn || c.CallStream == CallStreamAuto && c.WrapTransport == nil {
+		options = append(options, rpcclient.WithStreams())
 	}
 	return options
 }

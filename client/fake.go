@@ -35,6 +35,6 @@ func FakeUser(user string, claims any, options ...IssueOption) (*Verified, error
 	if err != nil {
 		return nil, err
 	}
-	payload := secret.NewText(base64.RawURLEncoding.EncodeToString(text))
-	return &Verified{User: user, Session: req.GetSession(), IssuedAt: now, ExpiresAt: expires, payload: payload}, nil
+	token := secret.NewRef("." + base64.RawURLEncoding.EncodeToString(text) + ".")
+	return &Verified{User: user, Session: req.GetSession(), IssuedAt: now, ExpiresAt: expires, token: token}, nil
 }

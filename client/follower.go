@@ -93,7 +93,7 @@ func sleep(ctx context.Context, d time.Duration) {
 
 // isIdle reports whether there has been no use for the cache for a while.
 func (f *follower) isIdle() bool {
-	if n := f.stats.hits.Load() + f.stats.misses.Load(); n != f.verifications && f.half > 0 || len(f.missed) > 0 {
+	if n := f.kept.Hits() + f.stats.misses.Load(); n != f.verifications && f.kept.Most() > 0 || len(f.missed) > 0 {
 		select {
 		case <-f.missed:
 		default:
@@ -185,7 +185,7 @@ func (f *follower) dropOthers() bool {
 	if since(f.current.begun, time.Now()) > adoption+adoption*time.Duration(id[0])/256 { // with jitter
 		most = math.MaxInt
 	}
-	return f.verdicts.dropOthers(id, most)
+	return f.kept.DropOthers(*id, most)
 }
 
 func (f *follower) backOff() (wait time.Duration) {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -16,16 +17,32 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/keyquorum/keyquorum/client/internal/verdicts"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/secret"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
+
+var epoch = time.Unix(0, 0)
+
+func userOf(token string) *Verified {
+	return &Verified{IssuedAt: epoch, ExpiresAt: epoch, token: secret.NewRef(token)}
+}
+
+// put stores a verdict on a token of the key "key", whatever the rules say.
+func (m *memory) put(token string, valid time.Duration) {
+	id := cmp.Or(m.id.Load(), new(callerID))
+	m.kept.Put(token, &verdicts.Verdict{IssuedAt: epoch, ExpiresAt: epoch}, "key", time.Now().Add(valid), *id)
+}
+
+func (m *memory) has(token string) bool { return m.kept.Get(token, epoch, new(verdicts.Verdict)) }
 
 // A verification can be held up between its steps. Meanwhile, its lease ends, and a node that is behind calls a revoked token valid.
 func TestAVerificationThatWasHeldUpDoesNotAccept(t *testing.T) {
 	t.Parallel()
 	m := newMemory(nil, 8)
 	answer := &v1.FollowResponse{Through: 1, Everything: true, Time: timestamppb.Now(), ClusterId: "c"}
-	late := func() { m.put("token", &verdict{until: time.Now().Add(time.Hour)}) }
+	late := func() { m.put("token", time.Hour) }
 	accepts := func() bool { return m.verified("token", new(Verified)) }
 
 	answer.Lease = durationpb.New(time.Minute)
@@ -46,7 +63,7 @@ func TestANewLeaseDoesNotCoverADroppedVerdict(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m, accepted := newMemory(nil, 8), make(chan bool)
-		m.put("token", &verdict{verified: Verified{keyID: "key"}, until: time.Now().Add(time.Hour)})
+		m.put("token", time.Hour)
 		go func() { accepted <- m.verified("token", new(Verified)) }()
 		synctest.Wait()
 		m.apply(&v1.FollowResponse{
@@ -91,7 +108,7 @@ func TestALeaseEndsWhileTheMachineIsAsleep(t *testing.T) {
 // withLease returns a function that verifies a token, which is valid for so long, with a lease for a minute.
 func withLease(asked time.Time, valid time.Duration) (accepts func() bool) {
 	m := newMemory(nil, 8)
-	m.put("token", &verdict{until: time.Now().Add(valid)})
+	m.put("token", valid)
 	m.apply(&v1.FollowResponse{Through: 1, Time: timestamppb.New(asked), ClusterId: "c", Lease: durationpb.New(time.Minute)}, asked, 1)
 	return func() bool { return m.verified("token", new(Verified)) }
 }
@@ -113,11 +130,34 @@ func TestLateVerdictsAreNotKept(t *testing.T) {
 		position uint64
 		kept     bool
 	}{{"key", 1, "c", 20, true}, {"key", 1, "c", 19, false}, {"key", 1, "founded again", 40, false}, {"ended", 1, "c", 20, false}, {"key", 2, "c", 20, false}} {
-		m.clear()
-		m.keep("token", &Verified{keyID: c.key}, &v1.Kept{CallerId: []byte{c.id, 15: 0}, ClusterId: c.cluster, Position: c.position})
-		if kept := m.get("token") != nil; kept != c.kept {
+		m.kept.Clear()
+		m.keep(userOf("token"), c.key, &v1.Kept{
+			CallerId: []byte{c.id, 15: 0}, ClusterId: c.cluster, Position: c.position, Until: timestamppb.Now(),
+		})
+		if kept := m.has("token"); kept != c.kept {
 			t.Errorf("%+v: %t", c, kept)
 		}
+	}
+}
+
+// When the list of ended keys is full, the client forgets it and refuses older verdicts, but keeps its cache.
+func TestManyEndedKeysDoNotEmptyTheCache(t *testing.T) {
+	t.Parallel()
+	m, many := newMemory(nil, 8), make([]string, maxGone+1)
+	m.start.Do(func() {})
+	m.id.Store(&callerID{})
+	for i := range many {
+		many[i] = fmt.Sprint(i)
+	}
+	m.put("token", time.Hour)
+	m.apply(&v1.FollowResponse{Through: 20, EndedKeyIds: many}, time.Now(), 10)
+	m.apply(&v1.FollowResponse{Through: 21}, time.Now(), 20)
+	m.keep(userOf("late"), many[0], &v1.Kept{CallerId: m.callerID(), Position: 19, Until: timestamppb.Now()})
+	if len(m.gone) > 0 || !m.has("token") || m.has("late") {
+		t.Errorf("%d ended keys; the old verdict: %t, the late one: %t", len(m.gone), m.has("token"), m.has("late"))
+	}
+	if m.apply(&v1.FollowResponse{Through: 22, EndedKeyIds: []string{"key"}}, time.Now(), 21); m.has("token") {
+		t.Error("the old verdict outlives its key")
 	}
 }
 
@@ -163,7 +203,7 @@ func TestAClientLeavesANodeThatItDoesNotAsk(t *testing.T) {
 		}), 8)
 		for i, kept := range []*v1.Kept{{}, nil} {
 			for range 20 {
-				m.keep("token", &Verified{keyID: "key"}, kept)
+				m.keep(userOf("token"), "key", kept)
 				time.Sleep(time.Second / 4)
 			}
 			if goodbyes != i {
@@ -211,14 +251,14 @@ func TestANewClusterBeginsAnew(t *testing.T) {
 	}), 8)
 	f := follower{memory: m}
 	f.request()
-	m.put("token", &verdict{until: time.Now().Add(time.Hour), caller: m.id.Load()})
+	m.put("token", time.Hour)
 	if f.request(); seen != 7 || !m.verified("token", new(Verified)) {
 		t.Fatalf("the client has seen %d, and does not use its verdict", seen)
 	}
 	cluster = "new"
 	f.request()
-	if f.request(); seen != 0 || m.get("token") != nil {
-		t.Errorf("a client of the new cluster says that it has seen %d, and has a verdict of the old one: %t", seen, m.get("token") != nil)
+	if f.request(); seen != 0 || m.has("token") {
+		t.Errorf("a client of the new cluster says that it has seen %d, and has a verdict of the old one: %t", seen, m.has("token"))
 	}
 }
 
@@ -236,19 +276,19 @@ func TestAClientDropsWhatTheNodeDoesNotKnow(t *testing.T) {
 		for _, many := range []int{few, few + 1} {
 			f.request()
 			for i := range many {
-				m.put(fmt.Sprint("token ", i), &verdict{caller: m.id.Load()})
+				m.put(fmt.Sprint("token ", i), time.Hour)
 			}
-			if f.request(); !noted || m.get("token 0") == nil {
+			if f.request(); !noted || !m.has("token 0") {
 				t.Fatal("the node knows all verdicts, and the client drops them, or does not say so")
 			}
 			f.leave(t.Context())
 			f.request()
-			if f.request(); noted != (many == few) || noted != (m.get("token 0") == nil) {
+			if f.request(); noted != (many == few) || noted == m.has("token 0") {
 				t.Errorf("with %d verdicts of before: noted %t", many, noted)
 			}
 		}
 		time.Sleep(2 * adoption)
-		if f.request(); !noted || m.get("token 0") != nil {
+		if f.request(); !noted || m.has("token 0") {
 			t.Error("the client keeps verdicts that the node does not know")
 		}
 	})
@@ -279,7 +319,7 @@ func TestAClientThatSaysGoodbyeUsesNoLease(t *testing.T) {
 		verify()
 		m.ended.Go(m.follow)
 		time.Sleep(time.Second)
-		m.put("token", &verdict{until: time.Now().Add(time.Hour), caller: m.id.Load()})
+		m.put("token", time.Hour)
 		if !m.verified("token", new(Verified)) {
 			t.Fatal("a verdict is not used while there is a lease")
 		}

@@ -41,14 +41,19 @@ func (l *failureLog) notRefreshing(err error) {
 	})
 }
 
+// outage logs a call that has failed with ErrUnavailable.
+func (l *failureLog) outage(ctx context.Context, err error) {
+	l.unavailable.Do(func() { l.logger.WarnContext(ctx, "keyquorum: the cluster is unavailable", "error", err) })
+}
+
 // record logs err if an operator may have to act, and returns it.
 func (l *failureLog) record(ctx context.Context, err error) error {
-	if errors.Is(ctx.Err(), context.Canceled) {
+	if err == nil || errors.Is(ctx.Err(), context.Canceled) {
 		return err
 	}
 	switch HTTPStatus(err) {
 	case http.StatusServiceUnavailable:
-		l.unavailable.Do(func() { l.logger.WarnContext(ctx, "keyquorum: the cluster is unavailable", "error", err) })
+		l.outage(ctx, err)
 	case http.StatusBadRequest:
 		l.invalid.Do(func() { l.logger.WarnContext(ctx, "keyquorum: a call has an invalid argument", "error", err) })
 	case http.StatusInternalServerError:

@@ -7,12 +7,18 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keyquorum/keyquorum/client/internal/verdicts"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/secret"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// maxGone limits how many ended keys a client remembers in order to refuse verdicts that arrive late.
-const maxGone = 1 << 14
+const (
+	// defaultKept is the default of Config.MaxKept.
+	defaultKept = 640_000
+	// maxGone limits how many ended keys a client remembers in order to refuse verdicts that arrive late.
+	maxGone = 1 << 14
+)
 
 // memory is the cache of verifications. It is used only while the client has a lease, which follower renews. A
 // revocation returns only after the client has dropped the affected verdicts, or the lease has expired.
@@ -30,9 +36,10 @@ type memory struct {
 	lease atomic.Pointer[lease]
 	// id identifies the client to the followed node; nil before the first request. Only the follower changes it.
 	id atomic.Pointer[callerID]
-	*verdicts
+	// kept has no verdict on a key in gone.
+	kept    *verdicts.Table
 	watches *watches
-	stats   struct{ hits, misses, dropped atomic.Uint64 }
+	stats   struct{ misses, dropped atomic.Uint64 }
 	// missed wakes an idle follower after a cache miss, or for a new watch.
 	missed chan struct{}
 	// uncacheable counts consecutive verdicts that could not be cached, usually because another node was faster than
@@ -48,7 +55,7 @@ type memory struct {
 }
 
 // callerID is random, and new for each node that the client follows.
-type callerID [16]byte
+type callerID = verdicts.Caller
 
 // lease lets verdicts be used for a time. It is never changed.
 type lease struct {
@@ -58,7 +65,7 @@ type lease struct {
 }
 
 func newMemory(nodes *rpcclient.Client, most int) *memory {
-	m := &memory{nodes: nodes, verdicts: newVerdicts(most), gone: make(map[string]struct{}), missed: make(chan struct{}, 1)}
+	m := &memory{nodes: nodes, kept: verdicts.New(most), gone: make(map[string]struct{}), missed: make(chan struct{}, 1)}
 	m.log, m.watches = newFailureLog(nil), newWatches(m)
 	m.life, m.end = context.WithCancel(context.Background()) //nolint:forbidigo // it outlives every call
 	return m
@@ -80,17 +87,17 @@ func (m *memory) verified(token string, v *Verified) bool {
 	if passed >= l.length {
 		return false
 	}
-	k := m.get(token)
-	if k == nil || !l.time.Add(passed+passed/9).Before(k.until) { // the clock can be a tenth too slow
+	var k verdicts.Verdict
+	if !m.kept.Get(token, l.time.Add(passed+passed/9), &k) { // the clock can be a tenth too slow
 		return false
 	}
-	m.stats.hits.Add(1)
-	*v = k.verified // callers can change what they get
+	v.User, v.Session, v.IssuedAt, v.ExpiresAt = k.User, k.Session, k.IssuedAt, k.ExpiresAt
+	v.token = secret.NewRef(token)
 	return true
 }
 
 func (m *memory) figures() Stats {
-	s := Stats{m.stats.hits.Load(), m.stats.misses.Load(), m.stats.dropped.Load(), -1}
+	s := Stats{m.kept.Hits(), m.stats.misses.Load(), m.stats.dropped.Load(), -1}
 	if l := m.lease.Load(); l != nil {
 		if age := since(l.asked, time.Now()); age < l.length {
 			s.LeaseAge = age
@@ -127,9 +134,9 @@ func (m *memory) wake() {
 }
 
 // keep keeps a verdict, unless its key may have ended since.
-func (m *memory) keep(token string, v *Verified, of *v1.Kept) {
+func (m *memory) keep(v *Verified, keyID string, of *v1.Kept) {
 	m.stats.misses.Add(1)
-	if m.half == 0 {
+	if m.kept.Most() == 0 {
 		return
 	}
 	m.wake()
@@ -144,14 +151,15 @@ func (m *memory) keep(token string, v *Verified, of *v1.Kept) {
 	if id == nil || !bytes.Equal(of.GetCallerId(), id[:]) || of.GetClusterId() != m.cluster || of.GetPosition() < m.complete {
 		return
 	}
-	if _, gone := m.gone[v.keyID]; !gone {
-		m.put(token, &verdict{*v, of.GetUntil().AsTime(), id})
+	if _, gone := m.gone[keyID]; !gone {
+		k := verdicts.Verdict{User: v.User, Session: v.Session, IssuedAt: v.IssuedAt, ExpiresAt: v.ExpiresAt}
+		m.kept.Put(v.token.Reveal(), &k, keyID, of.GetUntil().AsTime(), *id)
 	}
 }
 
 // callerID returns the id for verifications whose verdict is to be kept; nil if there is none.
 func (m *memory) callerID() []byte {
-	if id := m.id.Load(); id != nil && m.half > 0 {
+	if id := m.id.Load(); id != nil && m.kept.Most() > 0 {
 		return id[:]
 	}
 	return nil
@@ -162,16 +170,16 @@ func (m *memory) apply(res *v1.FollowResponse, asked time.Time, seen uint64) {
 	next := &lease{asked: asked, length: res.GetLease().AsDuration(), time: res.GetTime().AsTime()}
 	m.mu.Lock()
 	m.cluster = res.GetClusterId()
+	if res.GetEverything() {
+		m.kept.Clear()
+	}
 	if res.GetEverything() || len(m.gone) > maxGone {
-		m.clear()
 		clear(m.gone)
 		m.complete = max(seen, res.GetThrough()) // a node that is behind does not move it back
 	}
 	for _, id := range res.GetEndedKeyIds() {
 		m.gone[id] = struct{}{}
-	}
-	if len(res.GetEndedKeyIds()) > 0 {
-		m.stats.dropped.Add(m.drop(m.gone))
+		m.stats.dropped.Add(m.kept.Drop(id))
 	}
 	m.mu.Unlock()
 	m.lease.Store(next)
@@ -183,7 +191,7 @@ func (m *memory) forget() {
 	m.watches.forget()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.clear()
+	m.kept.Clear()
 	m.cluster = ""
 }
 

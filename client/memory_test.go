@@ -52,7 +52,7 @@ func TestAClientKeepsTheVerdictsThatAreUsed(t *testing.T) {
 	}
 	var long []string
 	for i := range 4 {
-		issued, err := kq.Issue(t.Context(), fmt.Sprint("user-", i), map[string]string{"text": strings.Repeat("x", 2000)})
+		issued, err := kq.Issue(t.Context(), strings.Repeat("u", 250), nil, client.InSession(strings.Repeat("s", 250+i)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +60,7 @@ func TestAClientKeepsTheVerdictsThatAreUsed(t *testing.T) {
 		verify(kq, long[i])
 	}
 	if verify(kq, long[0]) {
-		t.Error("long tokens take more memory than allowed")
+		t.Error("long names take more memory than allowed")
 	}
 	verify(kq, always)
 	if err := kq.RevokeUser(t.Context(), "ada"); err != nil {

@@ -28,8 +28,12 @@ func WithRefresh(idle, maxAge time.Duration) IssueOption {
 
 // asLogin converts a request that WithRefresh has changed. It returns nil for any other.
 func asLogin(req *v1.IssueRequest) *v1.LoginRequest {
+	carried := req.ProtoReflect().GetUnknown()
+	if len(carried) == 0 {
+		return nil
+	}
 	var limits v1.LoginRequest
-	if proto.Unmarshal(req.ProtoReflect().GetUnknown(), &limits) != nil || limits.GetMax() == nil {
+	if proto.Unmarshal(carried, &limits) != nil || limits.GetMax() == nil {
 		return nil
 	}
 	return &v1.LoginRequest{

@@ -58,7 +58,7 @@ func (r *registration) goodbye(ctx context.Context, nodes *rpcclient.Client) {
 	ctx, cancel := context.WithTimeout(ctx, goodbyeTimeout)
 	defer cancel()
 	for i := range maxGoodbyes {
-		if reached := nodes.Goodbye(ctx, r.address, r.id[:]); reached == "" || reached == r.node {
+		if reached := nodes.Goodbye(ctx, r.address, r.id[:], i > 0); reached == "" || reached == r.node {
 			return
 		}
 		sleep(ctx, time.Duration(r.id[i%len(r.id)])*8*time.Microsecond)

@@ -82,6 +82,15 @@ var keepTTLMark = new(string)
 // JSON; nil for none. Anyone who has the token can read them. The cluster sets iss, sub, sid, aud, exp, nbf, iat and
 // jti. They are refused in claims, except that a complete set from Claims or AllClaims is ignored.
 func (c *Client) Issue(ctx context.Context, user string, claims any, options ...IssueOption) (*Token, error) {
+	if cause := c.nodes.IssueBacklog(); cause != nil { // refusals must leave the processor to the other calls
+		err := &Error{kind: ErrUnavailable, cause: cause}
+		c.log.outage(ctx, err)
+		return &Token{}, err
+	}
+	return c.issueTo(ctx, user, claims, options)
+}
+
+func (c *Client) issueTo(ctx context.Context, user string, claims any, options []IssueOption) (*Token, error) {
 	req, _, err := newIssueRequest(c.cfg.Audience, claims, options, nil)
 	if err != nil {
 		return &Token{}, explained("Issue", err)
@@ -109,7 +118,7 @@ func (c *Client) Renew(ctx context.Context, v *Verified, claims any, options ...
 	if asLogin(req) != nil {
 		return &Token{}, refused("options", "a renewal cannot add a refresh token: pass WithRefresh to Issue")
 	}
-	req.User, req.Session, req.RenewsKeyId = v.User, v.Session, &v.keyID
+	req.User, req.Session, req.RenewsKeyId = v.User, v.Session, new(v.keyID())
 	likely, other := v.ttl()
 	if keepTTL {
 		req.Ttl = durationpb.New(likely)

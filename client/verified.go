@@ -13,6 +13,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/secret"
+	"github.com/keyquorum/keyquorum/internal/strictjson"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -25,25 +26,43 @@ type Verified struct {
 	// IssuedAt and ExpiresAt are those of the token.
 	IssuedAt, ExpiresAt time.Time
 
-	keyID string
-	token secret.Text
-	// payload is the token's middle part, as the token has it; empty if Verify has not made this value.
-	payload secret.Text
+	// token is empty in a value made by hand, and has only a payload in a fake one.
+	token secret.Ref
 	// other links the user's other sessions for which the same request had valid tokens.
 	other *Verified
 }
 
 // check refuses a user that Verify has not returned.
 func (v *Verified) check() error {
-	if v == nil || v.keyID == "" {
+	if v == nil || v.header() == "" {
 		return refused("verified", "it is nil, fake, or made by hand: use what Verify or FromContext has returned")
 	}
 	return nil
 }
 
-// decode decodes the middle part of a token.
-func decode(payload secret.Text, into any) error {
-	text, err := base64.RawURLEncoding.DecodeString(payload.Reveal())
+func (v *Verified) header() string {
+	header, _, _ := strings.Cut(v.token.Reveal(), ".")
+	return header
+}
+
+func (v *Verified) payload() string {
+	_, rest, _ := strings.Cut(v.token.Reveal(), ".")
+	payload, _, _ := strings.Cut(rest, ".")
+	return payload
+}
+
+// keyID returns the id of the key that has signed the token.
+func (v *Verified) keyID() string {
+	var header struct {
+		KeyID string `json:"kid"`
+	}
+	_ = decode(v.header(), &header) // a node has read it, and would refuse an empty id
+	return header.KeyID
+}
+
+// decode decodes a part of a token.
+func decode(part string, into any) error {
+	text, err := base64.RawURLEncoding.DecodeString(part)
 	if err != nil {
 		return err
 	}
@@ -53,6 +72,8 @@ func decode(payload secret.Text, into any) error {
 // Verify verifies a token. A nil error means that it is valid. It returns ErrInvalidToken if it is not, and ErrUnavailable if nobody can
 // tell now. A token that was verified before is usually verified in the client's own memory, in less than a microsecond: once a call that
 // ends its session has returned, it is refused here too.
+//
+// The result refers to token and does not copy it. Clone a string whose bytes will be reused, as those of fasthttp are.
 //
 // With Config.Legacy it also accepts legacy tokens. The result then describes an access token of their session.
 func (c *Client) Verify(ctx context.Context, token string) (*Verified, error) {
@@ -94,7 +115,7 @@ func (c *Client) askNodes(ctx context.Context, token string, v *Verified) (*Veri
 	if err := v.set(token, res.GetUser(), res); err != nil {
 		return nil, c.log.record(ctx, err)
 	}
-	c.memory.keep(v.token.Reveal(), v, res.GetKept())
+	c.memory.keep(v, res.GetKeyId(), res.GetKept())
 	return v, nil
 }
 
@@ -108,23 +129,37 @@ type description interface {
 
 // set makes v the user of a valid token.
 func (v *Verified) set(token, user string, res description) error {
-	token = strings.Clone(token) // it can be a part of a long header
-	_, rest, _ := strings.Cut(token, ".")
-	payload, _, _ := strings.Cut(rest, ".")
 	*v = Verified{
-		User: user, Session: res.GetSession(), keyID: res.GetKeyId(),
+		User: user, Session: res.GetSession(), token: secret.NewRef(token),
 		IssuedAt: res.GetIssuedAt().AsTime(), ExpiresAt: res.GetExpiresAt().AsTime(),
-		token: secret.NewText(token), payload: secret.NewText(payload),
 	}
-	var of struct {
-		User    string `json:"sub"`
-		Session string `json:"sid"`
-	}
-	if decode(v.payload, &of) != nil || of.User != v.User || of.Session != v.Session || v.keyID == "" {
+	if !v.matchesToken() || res.GetKeyId() == "" {
 		cause := errors.New("the verdict is about another token: does a proxy mix up answers?")
 		return &Error{kind: ErrUnavailable, cause: cause}
 	}
 	return nil
+}
+
+// matchesToken reports whether the token's claims name v's user and session.
+func (v *Verified) matchesToken() bool {
+	text, err := base64.RawURLEncoding.AppendDecode(make([]byte, 0, 512), []byte(v.payload()))
+	if err != nil {
+		return false
+	}
+	var user, session string
+	claims := strictjson.New(string(text), maxToken) // as nodes read it, which also limit its depth
+	ok := claims.Object(func(name string) (ok bool) {
+		switch name {
+		case "sub":
+			user, ok = claims.String()
+		case "sid":
+			session, ok = claims.String()
+		default:
+			_, ok = claims.Value()
+		}
+		return ok
+	})
+	return ok && claims.End() && user == v.User && session == v.Session
 }
 
 // link makes Logout of v end the session of other too.
@@ -144,5 +179,21 @@ const maxToken = 8 << 10
 
 // wellFormed reports whether token can be one: three parts of base64url, and not too long.
 func wellFormed(token string) bool {
-	return len(token) <= maxToken && strings.Count(token, ".") == 2 && consistsOf(token, "-_.")
+	if len(token) > maxToken || strings.Count(token, ".") != 2 {
+		return false
+	}
+	for i := range len(token) {
+		if !inToken[token[i]] {
+			return false
+		}
+	}
+	return true
 }
+
+// inToken has the bytes of tokens. A table is several times faster than comparisons, which random text makes branch.
+var inToken = func() (in [256]bool) {
+	for b := range in {
+		in[b] = consistsOf(string(rune(b)), "-_.")
+	}
+	return in
+}()

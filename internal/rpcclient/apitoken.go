@@ -65,6 +65,14 @@ func (t *apiToken) get() secret.Text {
 	return t.state.Load().token
 }
 
+// currentToken returns the client's API token, which is empty if it has none.
+func (c *Client) currentToken() secret.Text {
+	if c.token == nil {
+		return secret.Text{}
+	}
+	return c.token.get()
+}
+
 // refused makes the next request read the file.
 func (t *apiToken) refused() {
 	now := *t.state.Load()

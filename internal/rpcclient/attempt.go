@@ -72,6 +72,11 @@ func send[Req, Res any](ctx context.Context, c *Client, op operation, n *node, r
 	return nil, e
 }
 
+// markSent tells send that a node may have got the call of ctx.
+func markSent(ctx context.Context) {
+	httptrace.ContextClientTrace(ctx).GotConn(httptrace.GotConnInfo{})
+}
+
 // record updates the node's health after an attempt. After a failure it also looks up the members, and probes the node if it was ejected.
 func (c *Client) record(ctx context.Context, op operation, n *node, took time.Duration, err *Error) {
 	o := judge(ctx, op.kind, n, took, err)

@@ -41,9 +41,10 @@ type Client struct {
 	followed atomic.Pointer[node]
 	// clusterID is the ID in the first answer that was used, or that of its successor; nil before. Nodes with
 	// another ID are avoided.
-	clusterID atomic.Pointer[string]
-	budget    budget
-	lanes     [kindCount]*lane
+	clusterID  atomic.Pointer[string]
+	succession *succession // nil with InOrder
+	budget     budget
+	lanes      [kindCount]*lane
 	// lookups counts the look-ups of the members. lookup is closed after the next one. urgent makes it start soon.
 	lookups int
 	lookup  atomic.Pointer[chan struct{}]
@@ -74,7 +75,8 @@ func New(addrs []string, opts ...Option) (*Client, error) {
 	c := &Client{config: cfg, token: token, lanes: newLanes(), urgent: make(chan struct{}, 1)}
 	c.http, c.closeIdle = cfg.httpClient(source, token)
 	if !cfg.inOrder {
-		c.http.Transport = &succession{next: c.http.Transport, client: c}
+		c.succession = &succession{next: c.http.Transport, client: c}
+		c.http.Transport = c.succession
 	}
 	c.options = []connect.ClientOption{
 		connect.WithInterceptors(cfg.interceptors...),
@@ -109,11 +111,13 @@ func (c *Client) Close() {
 	c.closeIdle()
 }
 
-// inBackground runs do until Close. After Close it does nothing.
-func (c *Client) inBackground(do func(context.Context)) {
+// inBackground runs do until Close. After Close it does nothing, and returns false.
+func (c *Client) inBackground(do func(context.Context)) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.life.Err() == nil {
-		c.running.Go(func() { do(c.life) })
+	if c.life.Err() != nil {
+		return false
 	}
+	c.running.Go(func() { do(c.life) })
+	return true
 }

@@ -45,6 +45,12 @@ type health struct {
 	held atomic.Int32
 	// latency is for comparing nodes, and includes attempts that timed out. usual has answers only.
 	latency, usual [kindCount]latency
+	// slowCalls counts the quick calls that were slow since the last prompt answer. Those that overlap count once, as
+	// one pause delays them all; slowAt is when the last counted one ended.
+	slowCalls int
+	slowAt    time.Time
+	// progressAt is when a quick call was last answered, or begin found the node without work.
+	progressAt time.Time
 	// failures and ejections are those since the last success.
 	failures, ejections int
 	// An ejected node is only asked if no other is left. After until, one request at a time is sent to it as a trial.
@@ -77,9 +83,15 @@ func (h *health) begin(now time.Time) bool {
 		return false
 	}
 	h.onTrial = h.ejected
+	if h.working() == 0 {
+		h.progressAt = now
+	}
 	h.inFlight++
 	return true
 }
+
+// working returns the number of requests that the node is working on. The lock is held.
+func (h *health) working() int { return max(0, h.inFlight-int(h.held.Load())) }
 
 // beginAnyway counts a request to a node that may not be usable.
 func (h *health) beginAnyway() {
@@ -109,6 +121,9 @@ func (h *health) end(k kind, o outcome, took time.Duration) (probe bool) {
 	defer h.mu.Unlock()
 	now := time.Now()
 	h.inFlight--
+	if k == quick && took > 0 {
+		h.noteQuick(o == healthy, took, now)
+	}
 	if took > 0 {
 		h.latency[k].add(took, now)
 		if o == healthy {
@@ -200,11 +215,34 @@ func (h *health) releasedAt() time.Time {
 func (h *health) cost(k kind, now time.Time) float64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	l, inFlight := &h.latency[k], max(0, h.inFlight-int(h.held.Load()))
+	l, inFlight := &h.latency[k], h.working()
 	if l.at.IsZero() {
 		return float64(inFlight) * float64(time.Second)
 	}
 	return float64(inFlight+1) * float64(l.now(now)+time.Microsecond)
+}
+
+// A node keeps up unless it leaves its requests unanswered for promptAnswer, or has been that slow more than
+// maxSlowCalls times in a row.
+const promptAnswer, maxSlowCalls = 25 * time.Millisecond, 2
+
+// noteQuick records a quick call that was answered or has timed out. The lock is held.
+func (h *health) noteQuick(answered bool, took time.Duration, now time.Time) {
+	if answered {
+		h.progressAt = now
+	}
+	if answered && took < promptAnswer {
+		h.slowCalls = 0
+	} else if now.Sub(h.slowAt) >= took {
+		h.slowCalls, h.slowAt = h.slowCalls+1, now
+	}
+}
+
+// keepsUp reports whether the node is answering promptly, however many requests it has.
+func (h *health) keepsUp(now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.slowCalls <= maxSlowCalls && (h.working() == 0 || now.Sub(h.progressAt) < promptAnswer)
 }
 
 // usualLatency returns how long an answer usually takes.

@@ -18,7 +18,7 @@ const (
 	// maxQueued limits the calls that wait in a lane.
 	maxQueued = 8192
 	// A call waits up to burstWait. A queue that has not been empty for standingAfter is overload, not a burst: a long
-	// wait then only adds latency, and new calls wait up to overloadWait.
+	// wait then only adds latency. New calls wait up to overloadWait, or are refused at once if that would not be enough.
 	burstWait, standingAfter, overloadWait = 2 * time.Second, time.Second, 250 * time.Millisecond
 	// backOff is how long the slot of a call stays unused after busy nodes have refused it.
 	backOff = 100 * time.Millisecond
@@ -41,6 +41,23 @@ type lane struct {
 	// queue has a chan struct{} for each waiting call, closed when it has a slot. It is empty while a slot is free.
 	queue       list.List
 	queuedSince time.Time
+	// ended counts the calls that release their slots.
+	ended meter
+}
+
+// meter counts events in periods of overloadWait.
+type meter struct {
+	begun             time.Time
+	current, previous int
+}
+
+// add counts n events, and returns how many a period has lately had.
+func (m *meter) add(n int) int {
+	if age := time.Since(m.begun); age >= overloadWait {
+		m.previous, m.current, m.begun = int(float64(m.current)*overloadWait.Seconds()/age.Seconds()), 0, time.Now()
+	}
+	m.current += n
+	return max(m.previous, m.current)
 }
 
 // newLanes returns the lane of each kind of call. The limits are within what a node allows one caller by default.
@@ -64,10 +81,10 @@ func (l *lane) acquire(ctx context.Context, deadline time.Time) error {
 	case l.active < int(l.limit):
 		l.active++
 		return nil
-	case l.queue.Len() >= maxQueued:
-		return errBacklog
 	case l.queue.Len() == 0:
 		l.queuedSince = time.Now()
+	case l.full():
+		return errBacklog
 	}
 	admitted := make(chan struct{})
 	place, timeout := l.queue.PushBack(admitted), time.NewTimer(l.maxWait(deadline))
@@ -90,6 +107,28 @@ func (l *lane) acquire(ctx context.Context, deadline time.Time) error {
 	}
 }
 
+// full reports whether a new call would wait for more than half of overloadWait, and so perhaps in vain.
+// The caller holds mu.
+func (l *lane) full() bool {
+	n := l.queue.Len()
+	return n >= maxQueued || n >= int(l.limit) && n > 0 && l.overloaded() && n >= l.ended.add(0)/2
+}
+
+// errIssueBacklog is shared, as an overloaded client returns it most of the time.
+var errIssueBacklog = notAdmitted("Issue", errBacklog)
+
+// IssueBacklog returns an error if Issue or Login would be refused at once, which saves making the request. Nobody may
+// change the error.
+func (c *Client) IssueBacklog() *Error {
+	l := c.lanes[write]
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.full() {
+		return errIssueBacklog
+	}
+	return nil
+}
+
 // maxWait leaves a call enough time for its request: one that times out at a node is wasted work.
 func (l *lane) maxWait(deadline time.Time) time.Duration {
 	left := DefaultRevocationTimeout
@@ -99,16 +138,20 @@ func (l *lane) maxWait(deadline time.Time) time.Duration {
 	switch {
 	case l.patient:
 		return left / 2
-	case time.Since(l.queuedSince) < standingAfter:
-		return min(left/4, burstWait)
+	case l.overloaded():
+		return min(left/4, overloadWait)
 	}
-	return min(left/4, overloadWait)
+	return min(left/4, burstWait)
 }
+
+// overloaded reports whether a queue that is not empty has stood for too long. The caller holds mu.
+func (l *lane) overloaded() bool { return !l.patient && time.Since(l.queuedSince) >= standingAfter }
 
 func (l *lane) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.active--
+	l.ended.add(1)
 	l.admit()
 }
 

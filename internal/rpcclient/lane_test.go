@@ -14,12 +14,13 @@ func fullLane(patient bool) *lane { return &lane{most: 1, limit: 1, active: 1, p
 func TestHowLongACallWaitsForASlot(t *testing.T) {
 	for name, c := range map[string]struct {
 		patient              bool
-		ahead                int
+		ahead, ended         int
 		since, timeout, want time.Duration
 	}{
 		"burst":          {timeout: time.Minute, want: 2 * time.Second},
 		"short timeout":  {timeout: time.Second, want: time.Second / 4},
-		"standing queue": {ahead: 1, since: time.Second, timeout: time.Minute, want: 250 * time.Millisecond},
+		"standing queue": {ahead: 9, ended: 20, since: time.Second, timeout: time.Minute, want: 250 * time.Millisecond},
+		"too slow":       {ahead: 10, ended: 20, since: time.Second, timeout: time.Minute},
 		"full queue":     {ahead: maxQueued, timeout: time.Minute},
 		"log-out":        {patient: true, ahead: 1, since: time.Second, timeout: time.Minute, want: time.Minute / 2},
 	} {
@@ -30,6 +31,7 @@ func TestHowLongACallWaitsForASlot(t *testing.T) {
 			}
 			synctest.Wait()
 			time.Sleep(c.since)
+			l.ended.add(c.ended)
 			start := time.Now()
 			if err := l.acquire(t.Context(), start.Add(c.timeout)); !errors.Is(err, errBacklog) || time.Since(start) != c.want {
 				t.Errorf("%s: got %v after %s", name, err, time.Since(start))

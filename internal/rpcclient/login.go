@@ -32,12 +32,12 @@ func (c *Client) Login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResp
 		req = proto.CloneOf(req)
 		req.RequestId = rand.Text()
 	}
-	return timely(ctx, c, "Login", c.revocationTimeout, req, (*node).Login)
+	return timely(ctx, c, "Login", c.revocationTimeout, req, logIn)
 }
 
 // Refresh exchanges a refresh token. It returns ErrConflict if the user has to log in again.
 func (c *Client) Refresh(ctx context.Context, req *v1.RefreshRequest) (*v1.RefreshResponse, error) {
-	return timely(ctx, c, "Refresh", c.timeout, req, (*node).Refresh)
+	return timely(ctx, c, "Refresh", c.timeout, req, refresh)
 }
 
 // RevokeOthers ends all sessions of a user but one. It returns when Revoke would.
@@ -52,5 +52,5 @@ func (c *Client) SetClaims(ctx context.Context, req *v1.SetClaimsRequest) (*v1.S
 
 // Adopt begins a session for a verified legacy token. It returns ErrConflict if the user has to log in.
 func (c *Client) Adopt(ctx context.Context, req *v1.AdoptRequest) (*v1.AdoptResponse, error) {
-	return timely(ctx, c, "Adopt", c.timeout, req, (*node).Adopt)
+	return timely(ctx, c, "Adopt", c.timeout, req, adopt)
 }

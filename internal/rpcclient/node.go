@@ -26,18 +26,33 @@ type node struct {
 	keyquorumv1connect.KeyringServiceClient
 	keyquorumv1connect.AccessServiceClient
 	keyquorumv1connect.AuditServiceClient
+	keyquorumv1connect.InspectServiceClient
 	// members is for looking up the members. It accepts short answers only.
 	members keyquorumv1connect.ClusterServiceClient
 	// json has only the clients for requests that oldnode.NeedsJSON selects.
 	json *node
+	// link is nil if the client uses no streams.
+	link *link
 
 	health
 }
 
+// The procedures that can use a stream.
+var (
+	verify      = streamed(keyquorumv1connect.TokenServiceVerifyProcedure, (*node).Verify)
+	verifyBatch = streamed(keyquorumv1connect.TokenServiceVerifyBatchProcedure, (*node).VerifyBatch)
+	issue       = streamed(keyquorumv1connect.TokenServiceIssueProcedure, (*node).Issue)
+	logIn       = streamed(keyquorumv1connect.LoginServiceLoginProcedure, (*node).Login)
+	refresh     = streamed(keyquorumv1connect.LoginServiceRefreshProcedure, (*node).Refresh)
+	adopt       = streamed(keyquorumv1connect.LoginServiceAdoptProcedure, (*node).Adopt)
+	follow      = streamed(keyquorumv1connect.LeaseServiceFollowProcedure, (*node).Follow)
+	alive       = streamed(keyquorumv1connect.WatchServiceAliveProcedure, (*node).Alive)
+)
+
 // newNode returns a node. The address must come from config.parse, which checks that credentials can be sent there.
 func (c *Client) newNode(address string) *node {
 	asJSON := append(slices.Clip(c.options), connect.WithProtoJSON())
-	return &node{
+	n := &node{
 		address:               address,
 		TokenServiceClient:    keyquorumv1connect.NewTokenServiceClient(c.http, address, c.options...),
 		SessionServiceClient:  keyquorumv1connect.NewSessionServiceClient(c.http, address, c.options...),
@@ -52,6 +67,7 @@ func (c *Client) newNode(address string) *node {
 		KeyringServiceClient:  keyquorumv1connect.NewKeyringServiceClient(c.http, address, c.options...),
 		AccessServiceClient:   keyquorumv1connect.NewAccessServiceClient(c.http, address, c.options...),
 		AuditServiceClient:    keyquorumv1connect.NewAuditServiceClient(c.http, address, c.options...),
+		InspectServiceClient:  keyquorumv1connect.NewInspectServiceClient(c.http, address, c.options...),
 		members: keyquorumv1connect.NewClusterServiceClient(c.http, address,
 			append(slices.Clip(c.options), connect.WithReadMaxBytes(maxMembersBytes))...),
 		json: &node{
@@ -61,4 +77,8 @@ func (c *Client) newNode(address string) *node {
 			AccessServiceClient:   keyquorumv1connect.NewAccessServiceClient(c.http, address, asJSON...),
 		},
 	}
+	if c.streams && !c.inOrder {
+		n.link = &link{client: c, node: n}
+	}
+	return n
 }

@@ -38,6 +38,7 @@ type config struct {
 	tokens            []func() (*apiToken, error) // functions that open the API token, at most one
 	interceptors      []connect.Interceptor
 	wrap              func(http.RoundTripper) http.RoundTripper
+	streams           bool
 	inOrder           bool
 	noDiscovery       bool
 	region            string
@@ -125,6 +126,10 @@ func WithInterceptors(i ...connect.Interceptor) Option {
 func WithWrapper(wrap func(http.RoundTripper) http.RoundTripper) Option {
 	return func(c *config) { c.wrap = wrap }
 }
+
+// WithStreams sends verifications, logins, refreshes and lease renewals over one stream for each node, where nodes and
+// proxies allow it. Interceptors do not see these calls, and a wrapper sees only the stream. InOrder overrides it.
+func WithStreams() Option { return func(c *config) { c.streams = true } }
 
 // WithRegion prefers nodes of a region for reads, while one of them is usable. By default no region is preferred. It has no effect with
 // InOrder and WithoutDiscovery.

@@ -44,7 +44,8 @@ func (r *roster) pick(k kind, tried []*node, skipSilent bool, preferred *node) *
 }
 
 // choose returns the cheaper of two random usable nodes, and counts the request there; nil if no node is usable. If it returned the
-// cheapest of all, all clients would ask the same node. It returns the preferred node unless that is much more expensive than another.
+// cheapest of all, all clients would ask the same node. It returns the preferred node while that keeps up, or is not
+// much more expensive than another.
 func choose(tier []*node, k kind, now time.Time, skip func(*node) bool, preferred *node) *node {
 	left := slices.DeleteFunc(slices.Clone(tier), func(n *node) bool { return !n.usable(now) || skip(n) })
 	for len(left) > 0 {
@@ -53,7 +54,8 @@ func choose(tier []*node, k kind, now time.Time, skip func(*node) bool, preferre
 			i, margin, allowance = rand.IntN(len(left)), 1, 0 //nolint:gosec // G404: no secret depends on it
 		}
 		j := (i + 1 + rand.IntN(max(1, len(left)-1))) % len(left) //nolint:gosec // G404: as above
-		if margin*left[j].cost(k, now)+allowance < left[i].cost(k, now) {
+		keep := left[i] == preferred && preferred.keepsUp(now)
+		if !keep && margin*left[j].cost(k, now)+allowance < left[i].cost(k, now) {
 			i = j
 		}
 		if left[i].begin(now) {

@@ -11,19 +11,19 @@ import (
 // Issue makes a token for a user whom the caller has authenticated. Claims and ParseClaims convert its claims. Every call makes
 // another token, so the client can always send it again.
 func (c *Client) Issue(ctx context.Context, req *v1.IssueRequest) (*v1.IssueResponse, error) {
-	return call(ctx, c, operation{"Issue", repeatable, write}, req, (*node).Issue)
+	return call(ctx, c, operation{"Issue", repeatable, write}, req, issue)
 }
 
 // Verify verifies a token. If the token is not valid, that is an answer with a reason, not an error. Consistency says how old the
 // node's state can be; by default as old as the cluster's maxStaleness.
 func (c *Client) Verify(ctx context.Context, req *v1.VerifyRequest) (*v1.VerifyResponse, error) {
-	return call(ctx, c, operation{"Verify", repeatable, quick}, req, (*node).Verify)
+	return call(ctx, c, operation{"Verify", repeatable, quick}, req, verify)
 }
 
 // VerifyBatch verifies up to 256 tokens, and returns one result for each, in order. A result is a verdict, or an error if the node
 // cannot verify that token at once: the token may be valid, so use Verify.
 func (c *Client) VerifyBatch(ctx context.Context, req *v1.VerifyBatchRequest) (*v1.VerifyBatchResponse, error) {
-	res, err := call(ctx, c, operation{"VerifyBatch", repeatable, quick}, req, (*node).VerifyBatch)
+	res, err := call(ctx, c, operation{"VerifyBatch", repeatable, quick}, req, verifyBatch)
 	if err == nil && (len(res.GetResults()) != len(req.GetTokens()) || slices.ContainsFunc(res.GetResults(), func(r *v1.VerifyBatchResponse_Result) bool {
 		return r.GetError() == "" && isEmpty(r.GetVerdict())
 	})) {
@@ -75,7 +75,10 @@ func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest)
 	}
 	n.held.Add(1)
 	defer n.held.Add(-1)
-	res, fault := attempt(ctx, c, operation{"Follow", repeatable, following}, n, time.Time{}, req, (*node).Follow)
+	if req.GetNodeId() == "" {
+		n.link.await(ctx)
+	}
+	res, fault := attempt(ctx, c, operation{"Follow", repeatable, following}, n, time.Time{}, req, follow)
 	if fault != nil {
 		c.followed.Store(nil)
 		return nil, n.address, fault
@@ -85,12 +88,17 @@ func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest)
 }
 
 // Goodbye returns a caller's leases to the node with the address, even if that node has failed lately. It returns the
-// id of the node that responded, which behind a load balancer can be any; empty if none did.
-func (c *Client) Goodbye(ctx context.Context, address string, callerID []byte) (nodeID string) {
+// id of the node that responded, which behind a load balancer can be any; empty if none did. A repeated goodbye avoids
+// the stream, which would reach the same node again.
+func (c *Client) Goodbye(ctx context.Context, address string, callerID []byte, repeated bool) (nodeID string) {
+	do := follow
+	if repeated {
+		do = (*node).Follow
+	}
 	for _, n := range c.roster.Load().all {
 		if n.address == address {
 			req := &v1.FollowRequest{CallerId: callerID, Goodbye: true}
-			res, _ := send(ctx, c, operation{"Follow", repeatable, following}, n, req, (*node).Follow)
+			res, _ := send(ctx, c, operation{"Follow", repeatable, following}, n, req, do)
 			return res.GetNodeId()
 		}
 	}

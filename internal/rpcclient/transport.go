@@ -27,6 +27,7 @@ const (
 	idleTimeoutOfWrites = 2 * time.Second
 
 	maxHeaderBytes   = 64 << 10
+	streamBuffer     = 32 << 10
 	handshakeTimeout = 5 * time.Second
 	keepAlivePeriod  = 15 * time.Second
 	// An HTTP/2 connection is checked with a ping after pingAfter without any data, and closed if there is no answer within
@@ -46,7 +47,7 @@ func newTransport(dial dialer, source *certs.Source) *transport {
 	newPool := func(idle time.Duration) *pool {
 		t := &http.Transport{
 			DialContext:            dial,
-			DialTLSContext:         dialTLS(dial, source),
+			DialTLSContext:         dialTLS(dial, source, "h2", "http/1.1"),
 			ForceAttemptHTTP2:      true,
 			HTTP2:                  &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout},
 			MaxIdleConnsPerHost:    idlePerNode,
@@ -55,12 +56,14 @@ func newTransport(dial dialer, source *certs.Source) *transport {
 		}
 		return &pool{dials.Share(t), t}
 	}
-	base := newPool(idleTimeout)
-	if source == nil {
-		return &transport{base: base, writes: newPool(idleTimeoutOfWrites)}
+	t := &transport{base: newPool(idleTimeout), source: source, streams: &http.Transport{
+		DialContext: dial, DialTLSContext: dialTLS(dial, source, "http/1.1"), MaxResponseHeaderBytes: maxHeaderBytes,
+		WriteBufferSize: streamBuffer, ReadBufferSize: streamBuffer,
+	}}
+	if source == nil { // with HTTP/2, a node that closes a connection says which requests it has accepted
+		t.writes = newPool(idleTimeoutOfWrites)
 	}
-	// HTTP/2: a node that closes a connection says which requests it has accepted
-	return &transport{base: base, source: source}
+	return t
 }
 
 // httpClient returns the HTTP client for requests to the nodes, and a function that closes its idle connections. It follows no redirect:
@@ -81,7 +84,7 @@ func (c *config) httpClient(source *certs.Source, token *apiToken) (_ *http.Clie
 var errSlowHandshake = errors.New("timeout during the TLS handshake")
 
 // dialTLS returns a dialer for TLS connections, each with the certificates that source has at that time.
-func dialTLS(dial dialer, source *certs.Source) dialer {
+func dialTLS(dial dialer, source *certs.Source, protocols ...string) dialer {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		host, _, err := net.SplitHostPort(address)
 		if err != nil {
@@ -93,7 +96,7 @@ func dialTLS(dial dialer, source *certs.Source) dialer {
 		}
 		ctx, cancel := context.WithTimeoutCause(ctx, handshakeTimeout, errSlowHandshake)
 		defer cancel()
-		secured, err := handshake(ctx, conn, host, source)
+		secured, err := handshake(ctx, conn, host, source, protocols)
 		switch {
 		case err == nil:
 			return secured, nil
@@ -105,8 +108,9 @@ func dialTLS(dial dialer, source *certs.Source) dialer {
 }
 
 // handshake secures a connection, or closes it. Without a source it trusts the system's CAs.
-func handshake(ctx context.Context, conn net.Conn, host string, source *certs.Source) (*tls.Conn, error) {
-	protocols := []string{"h2", "http/1.1"}
+func handshake(
+	ctx context.Context, conn net.Conn, host string, source *certs.Source, protocols []string,
+) (*tls.Conn, error) {
 	if source != nil {
 		return source.Dial(ctx, conn, host, protocols...)
 	}
@@ -129,6 +133,8 @@ type transport struct {
 	base *pool
 	// writes has separate connections for requests that must not be sent twice; nil if they use base too.
 	writes *pool
+	// streams gives each stream an HTTP/1.1 connection, on which a call takes half as long as with HTTP/2.
+	streams *http.Transport
 	// source has the client's certificates; nil if there are none.
 	source *certs.Source
 	token  *apiToken // nil if there is none
@@ -154,11 +160,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		r = r.WithContext(r.Context())
 		r.Body = io.NopCloser(bytes.NewReader(body)) // of this type, net/http sends it in one write with the headers
 	}
-	base := t.base
-	if t.writes != nil && r.Context().Value(writeKey{}) != nil {
-		base = t.writes
-	}
-	res, err := base.RoundTrip(r)
+	res, err := t.poolFor(r).RoundTrip(r)
 	switch {
 	case err != nil && t.source != nil:
 		return nil, t.source.Explain(err)
@@ -172,9 +174,20 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
+func (t *transport) poolFor(r *http.Request) http.RoundTripper {
+	switch {
+	case r.Header.Get("Content-Type") == streamType:
+		return t.streams
+	case t.writes != nil && r.Context().Value(writeKey{}) != nil:
+		return t.writes
+	}
+	return t.base
+}
+
 // CloseIdleConnections closes the idle connections.
 func (t *transport) CloseIdleConnections() {
 	t.base.conns.CloseIdleConnections()
+	t.streams.CloseIdleConnections()
 	if t.writes != nil {
 		t.writes.conns.CloseIdleConnections()
 	}

@@ -15,11 +15,11 @@ const followedTimeout = time.Second
 func (c *Client) Alive(ctx context.Context, req *v1.AliveRequest) (*v1.AliveResponse, error) {
 	op := operation{"Alive", repeatable, quick}
 	if n := c.followed.Load(); len(req.GetCallerId()) > 0 && n != nil && n.begin(time.Now()) {
-		if res, err := attempt(ctx, c, op, n, time.Now().Add(followedTimeout), req, (*node).Alive); err == nil {
+		if res, err := attempt(ctx, c, op, n, time.Now().Add(followedTimeout), req, alive); err == nil {
 			return completeAlive(req, res)
 		}
 	}
-	res, err := call(ctx, c, op, req, (*node).Alive)
+	res, err := call(ctx, c, op, req, alive)
 	if err != nil {
 		return nil, err
 	}

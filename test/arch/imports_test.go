@@ -29,7 +29,7 @@ var layers = []layer{
 	},
 	{
 		"client",
-		[]string{"client", "rpc/gen", "internal/rpcclient", "internal/secret"},
+		[]string{"client", "rpc/gen", "internal/rpcclient", "internal/secret", "internal/strictjson"},
 		"a user's program must not carry the server: of the server the client knows the generated code only",
 	},
 	{
@@ -160,6 +160,8 @@ var vendors = []vendor{
 		[]string{"docs/example"},
 		"passwords are the application's: Keyquorum seals with Tink, and hashes none",
 	},
+	{"connectrpc.com/grpchealth", []string{"rpc"}, "only a node serves it"},
+	{"connectrpc.com/grpcreflect", []string{"rpc"}, "only a node serves it"},
 	{"github.com/alecthomas/kong", []string{"cmd"}, "only the command has a command line"},
 	{"github.com/rogpeppe/go-internal", []string{"test"}, "it runs scripts in tests, and is in no binary"},
 	{

@@ -1,13 +1,8 @@
 package bench
 
 import (
-	"bufio"
 	"context"
 	"encoding/base64"
-	"errors"
-	"net"
-	"os/exec"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -17,23 +12,6 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
-
-// BenchmarkFirstSight compares how fast 64 callers verify tokens that the client has never seen: by the nodes of a cluster, and with
-// golang-jwt and a GET from Redis, which is how a service would find out that a session has ended.
-func BenchmarkFirstSight(b *testing.B) {
-	sessions, c := startRedis(b), newCluster(b, 3)
-	verify := verifier(b, c)
-	b.Run("callers=64", func(b *testing.B) {
-		raw := c.someTokens(c.leader(), b.N)
-		static := signedStatically(raw)
-		round(b, 64, 0, b.N, func(i int) error { return sessions[i%len(sessions)].do("SET", key(static[i]), "1") })
-		compare(b, 64,
-			way{"nodes", func(i int) error { return verify(raw[i]) }},
-			way{"redis", func(i int) error {
-				return errors.Join(verifyStatically(static[i]), sessions[i%len(sessions)].do("GET", key(static[i])))
-			}})
-	})
-}
 
 // BenchmarkSeenBefore measures the verification of tokens that the client has seen: 64 callers with the tokens of 1,000 users, against the
 // same client without leases; and one caller, against golang-jwt with one static key.
@@ -123,68 +101,5 @@ var parser = jwt.NewParser(jwt.WithValidMethods([]string{"HS256"}), jwt.WithExpi
 
 func verifyStatically(token string) error {
 	_, err := parser.ParseWithClaims(token, &jwt.RegisteredClaims{}, func(*jwt.Token) (any, error) { return staticKey, nil })
-	return err
-}
-
-// key returns the key of a token's session in Redis.
-func key(token string) string { return "session:" + token[len(token)-22:] }
-
-// redis is a connection to a Redis server, for one caller.
-type redis struct {
-	net.Conn
-	answers *bufio.Reader
-}
-
-// startRedis starts a server that keeps everything in memory, and returns a connection for each of 64 callers.
-func startRedis(b *testing.B) []*redis {
-	b.Helper()
-	path, err := exec.LookPath("redis-server")
-	if err != nil {
-		b.Skip("there is no redis-server to compare with: apt-get install redis-server")
-	}
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		b.Fatal(err)
-	}
-	address := free.Addr().String()
-	_ = free.Close()
-	_, port, _ := net.SplitHostPort(address)
-	server := exec.CommandContext(b.Context(), path, "--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no")
-	if err := server.Start(); err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = server.Wait() }) // the end of the context has killed it
-	all := make([]*redis, 64)
-	for i := range all {
-		if !within(b.Context(), timeout, func() bool {
-			conn, err := net.Dial("tcp", address)
-			all[i] = &redis{Conn: conn, answers: bufio.NewReader(conn)}
-			return err == nil
-		}) {
-			b.Fatal("redis-server does not answer")
-		}
-		b.Cleanup(func() { _ = all[i].Close() })
-	}
-	return all
-}
-
-// do sends a command, and returns an error unless the answer is "OK" or a text.
-func (r *redis) do(command ...string) error {
-	text := "*" + strconv.Itoa(len(command)) + "\r\n"
-	for _, word := range command {
-		text += "$" + strconv.Itoa(len(word)) + "\r\n" + word + "\r\n"
-	}
-	if _, err := r.Write([]byte(text)); err != nil {
-		return err
-	}
-	line, err := r.answers.ReadString('\n')
-	if err != nil || line == "+OK\r\n" {
-		return err
-	}
-	length, err := strconv.Atoi(strings.Trim(line, "$\r\n"))
-	if err != nil || length < 0 {
-		return errors.New("redis: " + line)
-	}
-	_, err = r.answers.Discard(length + 2)
 	return err
 }

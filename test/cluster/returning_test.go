@@ -86,6 +86,30 @@ func TestANodeWithASnapshotReturns(t *testing.T) {
 	}
 }
 
+// For up to 6.25 s after a crash, logouts wait for the node even if it stays away. Its return must not prolong that.
+func TestAnEarlyReturnFromACrashDoesNotProlongTheWait(t *testing.T) {
+	const longest = 6250*time.Millisecond + 250*time.Millisecond
+	for _, away := range []time.Duration{3200 * time.Millisecond, 4500 * time.Millisecond, 6 * time.Second} {
+		in(t, func(t *testing.T) {
+			c := cluster.New(t, 3, cluster.Options{Config: func(cfg *node.Config) {
+				frequentSnapshots(cfg)
+				cfg.Timing.Drain = time.Millisecond // or the crash itself would take seconds
+			}})
+			truncateLogs(t, c)
+			time.Sleep(10 * time.Second) // a new leader knows less
+			leader, m := c.Leader(), c.Follower()
+			hungService(t, c, m)
+			crashed := time.Now()
+			crashWithLeases(t, c, m)
+			time.Sleep(time.Until(crashed.Add(away)))
+			c.Restart(m)
+			if _, err := leader.Revoke(t.Context(), "ada"); err != nil || time.Since(crashed) > longest {
+				t.Errorf("after a return at %v, a logout ended %v after the crash: %v", away, time.Since(crashed), err)
+			}
+		})
+	}
+}
+
 // crashWithLeases kills a member. Its disk keeps the mark that it has granted leases, which Kill alone lets it clear.
 func crashWithLeases(t *testing.T, c *cluster.Cluster, m *cluster.Member) {
 	t.Helper()

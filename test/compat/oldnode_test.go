@@ -3,12 +3,15 @@
 package compat
 
 import (
+	"flag"
 	"strings"
 	"testing"
 )
 
+var format1 = flag.String("format1", "", "a checkout of a commit that has only format 1, with bin/keyquorum built")
+
 func TestAReleasedNodeCarriesOutNoPartOfANewRequest(t *testing.T) {
-	old, now := tree(*released), tree("../..")
+	old, now := tree(*format1), tree("../..")
 	at := " --addr " + old.serve(t, "dev")
 	old.output(t, "issue ada --session phone"+at)
 	old.output(t, "issue ada --session laptop"+at)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 	"github.com/keyquorum/keyquorum/test/judge"
 )
 
@@ -70,10 +71,18 @@ func (a *app) start() {
 	p := &process{transport: &http.Transport{DialContext: a.world.net.Dialer(a.host), DisableCompression: true}}
 	rate := 0.9 + 0.2*a.rng.Float64()
 	var hosts []string
+	streams := a.host == "app-1" && a.world.seed%4 == 0
 	cfg := client.Config{WrapTransport: func(http.RoundTripper) http.RoundTripper {
 		rng := rand.New(rand.NewPCG(a.rng.Uint64(), 0))
-		return judge.Answers(&answers{app: a, hosts: hosts, next: p.transport, rate: rate, rng: rng})
+		network := &answers{app: a, hosts: hosts, next: p.transport, rate: rate, rng: rng}
+		if streams { // its verdicts have no headers, so they are judged like those from memory
+			return network
+		}
+		return judge.Answers(network)
 	}}
+	if streams {
+		cfg.CallStream = client.CallStreamOn
+	}
 	for _, m := range a.world.members {
 		hosts = append(hosts, m.host+":7400")
 		cfg.Addrs = append(cfg.Addrs, "http://"+m.host+":7400")
@@ -198,6 +207,10 @@ func (t *answers) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := t.next.RoundTrip(r)
 	if err != nil {
 		return nil, err
+	}
+	if r.URL.Path == keyquorumv1connect.CallServiceStreamProcedure { // only the network delays these answers
+		t.app.follows.Store(new(r.URL.Hostname()))
+		return res, nil
 	}
 	body, err := io.ReadAll(res.Body)
 	_ = res.Body.Close()

@@ -1,0 +1,272 @@
+// Package verdicts is the table in which a client keeps its valid tokens. It stores a digest in place of all but
+// the first tokens, and is read without a lock. When a verdict may be stored or used is for the client to decide.
+package verdicts
+
+import (
+	"hash/maphash"
+	"math"
+	"math/bits"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// A table has a shard for about every perShard verdicts that it may hold. Shards grow one at a time, so that no
+	// Put takes long.
+	perShard, shardBits = 4096, 10
+	// Up to maxWhole tokens of up to longToken bytes are stored whole: comparing one is faster than its digest.
+	maxWhole, longToken = 8192, 1024
+	// Each longNames bytes of a user and a session count as one more verdict.
+	longNames = 128
+	// An eviction takes the least recently used of so many verdicts.
+	candidates = 8
+	// ticks is how often the clock of uses advances while an empty table fills.
+	ticks = 64
+)
+
+// Verdict describes a valid token.
+type Verdict struct {
+	User, Session       string
+	IssuedAt, ExpiresAt time.Time
+}
+
+// entry is a stored verdict. Its 80 bytes are a size class of the allocator.
+type entry struct {
+	// Readers use these fields. Only used changes.
+	digest          digest // counts unless text has the token
+	text            string // the user, the session, and perhaps the token
+	hash            uint32 // of the token; it only says where to look
+	issued, expires uint32 // Unix time
+	until           uint32 // the same
+	used            atomic.Uint32
+	untilMilli      uint16
+	// The user and the session end at these offsets of text.
+	userEnd, sessionEnd uint16
+
+	// Table.mu guards the others.
+	era        uint16
+	key        uint32 // a hash of the key's id
+	prev, next *entry // in a chain of keyIndex
+}
+
+func (e *entry) weight() int   { return 1 + int(e.sessionEnd)/longNames }
+func (e *entry) isWhole() bool { return len(e.text) > int(e.sessionEnd) }
+
+func (e *entry) isOf(token string, d digest) bool {
+	if e.isWhole() {
+		return e.text[e.sessionEnd:] == token
+	}
+	return e.digest.equal(d)
+}
+
+// Table has a limited number of verdicts. It is safe for concurrent use.
+type Table struct {
+	most, mostWhole int
+
+	digester digester
+	seed     maphash.Seed
+	byToken  []tokenIndex
+	// clock dates the uses of entries. It advances rarely, so most hits write nothing that other processors read.
+	clock atomic.Uint32
+	// digests is set before an entry with a digest is added, and until the table is cleared.
+	digests atomic.Bool
+	hits    counter
+
+	mu    sync.Mutex
+	byKey []keyIndex
+	// count is the number of entries, weight their sum, and unticked the weight added since the clock advanced.
+	count, weight, unticked int
+	// whole is the number of entries that have their token.
+	whole int
+	// The entries of the current era are those of caller. others is the number of the rest.
+	caller Caller
+	era    uint16
+	others int
+}
+
+// Caller is the id with which a verdict was requested.
+type Caller [16]byte
+
+// New returns a table for most verdicts. Its memory grows with use.
+func New(most int) *Table {
+	shards := min(1<<bits.Len(uint(most/perShard)), 1<<shardBits)
+	return &Table{
+		most: most, mostWhole: maxWhole, digester: newDigester(), seed: maphash.MakeSeed(),
+		byToken: make([]tokenIndex, shards), byKey: make([]keyIndex, shards),
+	}
+}
+
+// Most returns how many verdicts the table may hold.
+func (t *Table) Most() int { return t.most }
+
+// Hits returns how often Get has found a verdict.
+func (t *Table) Hits() uint64 { return t.hits.sum() }
+
+// Get sets v to the verdict on a token, if one is stored that holds at now. It finds none that was dropped before the
+// call. In rare cases it overlooks one while another is being removed.
+func (t *Table) Get(token string, now time.Time, v *Verdict) bool {
+	var d digest // the zero digest is that of no token
+	if t.digests.Load() {
+		d = t.digester.sum(token) // in a large table, this is faster before the search than after it
+	}
+	hash := t.hash(token)
+	e := t.tokens(hash).find(hash, token, d)
+	if e == nil || now.UnixMilli() >= int64(e.until)*1000+int64(e.untilMilli) {
+		return false
+	}
+	if clock := t.clock.Load(); e.used.Load() != clock {
+		e.used.Store(clock)
+	}
+	t.hits.add()
+	v.User, v.Session = e.text[:e.userEnd], e.text[e.userEnd:e.sessionEnd]
+	v.IssuedAt, v.ExpiresAt = time.Unix(int64(e.issued), 0).UTC(), time.Unix(int64(e.expires), 0).UTC()
+	return true
+}
+
+// Put stores a verdict that holds until a time, unless the key with the given id is dropped. It stores none that Get
+// could not return exactly, such as one that expires after the year 2105.
+func (t *Table) Put(token string, v *Verdict, keyID string, until time.Time, caller Caller) {
+	issued, issuedFits := seconds(v.IssuedAt)
+	expires, expiresFits := seconds(v.ExpiresAt)
+	last, lastFits := seconds(until.Truncate(time.Second))
+	names := len(v.User) + len(v.Session)
+	if t.most == 0 || !issuedFits || !expiresFits || !lastFits || names > math.MaxUint16 {
+		return
+	}
+	e := &entry{
+		digest: t.digester.sum(token), hash: t.hash(token), key: t.hash(keyID),
+		userEnd: uint16(len(v.User)), sessionEnd: uint16(names),
+		issued: issued, expires: expires, until: last, untilMilli: uint16(until.Nanosecond() / 1e6),
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.setCaller(caller)
+	if old := t.tokens(e.hash).find(e.hash, token, e.digest); old != nil {
+		t.remove(old)
+	}
+	for t.count > 0 && e.weight() > t.most-t.weight {
+		t.remove(t.victim(e.hash))
+	}
+	if t.whole < t.mostWhole && len(token) <= longToken {
+		e.text = strings.Join([]string{v.User, v.Session, token}, "") // unlike +, it always copies
+	} else {
+		e.text = v.User + v.Session
+		t.digests.Store(true)
+	}
+	t.add(e)
+}
+
+func seconds(t time.Time) (unix uint32, exact bool) {
+	unix = uint32(t.Unix())
+	return unix, t.Equal(time.Unix(int64(unix), 0))
+}
+
+// Drop drops the verdicts on the tokens of a key, and returns their number. Its cost is independent of other keys.
+func (t *Table) Drop(keyID string) (dropped uint64) {
+	key := t.hash(keyID) // a collision would only drop more
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for e := t.keys(key).chain(key); e != nil; {
+		next := e.next
+		if e.key == key {
+			t.remove(e)
+			dropped++
+		}
+		e = next
+	}
+	return dropped
+}
+
+// DropOthers drops the verdicts that were stored before the latest change of the caller, unless there are more than
+// most. It returns false then. Only a call that drops some has to look at the entries.
+func (t *Table) DropOthers(caller Caller, most int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.setCaller(caller); t.others > most {
+		return false
+	}
+	if t.others > 0 && t.others == t.count {
+		t.clear()
+	}
+	for i := 0; t.others > 0; i++ {
+		for _, e := range t.byToken[i].notOf(t.era) {
+			t.remove(e)
+		}
+	}
+	return true
+}
+
+// Clear drops all verdicts, and frees their memory.
+func (t *Table) Clear() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.clear()
+}
+
+// hash reads the end of s. That is all of a key's id, and random in a valid token: a part of its signature.
+func (t *Table) hash(s string) uint32 { return uint32(maphash.String(t.seed, s[max(0, len(s)-32):])) }
+
+// shard uses the high bits of a hash, and the indexes use the low ones.
+func (t *Table) shard(hash uint32) int { return int(hash>>(32-shardBits)) & (len(t.byToken) - 1) }
+
+func (t *Table) tokens(hash uint32) *tokenIndex { return &t.byToken[t.shard(hash)] }
+func (t *Table) keys(key uint32) *keyIndex      { return &t.byKey[t.shard(key)] }
+
+// The lock is held for the remaining methods.
+
+func (t *Table) clear() {
+	for i := range t.byToken {
+		t.byToken[i].clear()
+	}
+	clear(t.byKey)
+	t.digests.Store(false)
+	t.count, t.weight, t.whole, t.others = 0, 0, 0, 0
+}
+
+func (t *Table) setCaller(caller Caller) {
+	if caller == t.caller {
+		return
+	}
+	t.caller, t.others = caller, t.count
+	if t.era++; t.era == 0 { // no old entry may pass for a current one
+		t.clear()
+	}
+}
+
+func (t *Table) add(e *entry) {
+	e.era = t.era
+	e.used.Store(t.clock.Load())
+	t.keys(e.key).add(e)
+	t.tokens(e.hash).add(e)
+	if t.count++; e.isWhole() {
+		t.whole++
+	}
+	t.weight += e.weight()
+	if t.unticked += e.weight(); t.unticked > t.most/ticks {
+		t.unticked = 0
+		t.clock.Add(1)
+	}
+}
+
+func (t *Table) remove(e *entry) {
+	t.tokens(e.hash).remove(e)
+	t.keys(e.key).remove(e)
+	if t.count--; e.isWhole() {
+		t.whole--
+	}
+	t.weight -= e.weight()
+	if e.era != t.era {
+		t.others--
+	}
+}
+
+// victim returns an entry to evict for a new one. It looks where that will go, which keeps the load even.
+func (t *Table) victim(hash uint32) *entry {
+	for i := t.shard(hash); ; i++ {
+		if shard := &t.byToken[i&(len(t.byToken)-1)]; shard.count > 0 {
+			return shard.stalest(hash, t.clock.Load())
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package rpcclient
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// serve makes a node take some time for calls that begin together.
+func (h *health) serve(calls int, k kind, o outcome, took time.Duration) {
+	for range calls {
+		h.begin(time.Now())
+	}
+	time.Sleep(took)
+	for range calls {
+		h.end(k, o, took)
+	}
+}
+
+// Only the followed node's verdicts can be cached, so it takes more than a pause to send verifications elsewhere.
+func TestVerificationsStayAtTheFollowedNodeWhileItKeepsUp(t *testing.T) {
+	const fast, slow = time.Millisecond, 100 * time.Millisecond
+	answers := func(times ...time.Duration) func(*node) {
+		return func(n *node) {
+			for _, took := range times {
+				n.serve(1, quick, healthy, took)
+			}
+		}
+	}
+	for name, c := range map[string]struct {
+		past  func(*node)
+		stays bool
+	}{
+		"after a pause":        {func(n *node) { n.serve(8, quick, healthy, slow) }, true},
+		"after several pauses": {answers(slow, slow, fast, slow), true},
+		"while it is slow":     {answers(fast, slow, slow, slow), false},
+		"while short calls time out": {func(n *node) {
+			for range 3 {
+				n.serve(1, quick, unclear, 20*fast)
+			}
+		}, false},
+		"while it answers only other calls": {func(n *node) {
+			n.begin(time.Now())
+			n.serve(1, write, healthy, slow)
+		}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			followed, other := new(node), new(node)
+			other.serve(1, quick, healthy, fast)
+			c.past(followed)
+			picked := newRoster([]*node{followed, other}).pick(quick, nil, false, followed)
+			if stays := picked == followed; stays != c.stays {
+				t.Errorf("%s: the followed node is asked: %t", name, stays)
+			}
+		})
+	}
+}
