@@ -162,7 +162,10 @@ func (s *Server) openDisk(cfg *Config) error {
 	if err != nil {
 		return err
 	}
-	n.ID, n.Logs, n.Stable, n.Audit, n.Disk, n.Halted = dir.ID(), store, store, audit, dir, halted
+	if n.Logs, err = store.Cached(); err != nil {
+		return err
+	}
+	n.ID, n.Stable, n.Audit, n.Disk, n.Halted = dir.ID(), store, audit, dir, halted
 	s.dir = dir
 	n.SaveKeyring = func(k *seal.Keyring) error { return dir.NoteKeyring(k) }
 	return nil

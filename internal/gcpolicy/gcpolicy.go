@@ -1,0 +1,91 @@
+// Package gcpolicy sets the garbage collector's pace for a process that runs a node.
+//
+// Go's default lets the heap double between collections. A node with few sessions then collects many times a second,
+// and one with many takes twice the memory of its state.
+package gcpolicy
+
+import (
+	"errors"
+	"log/slog"
+	"math"
+	"os"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+)
+
+const (
+	// Between collections, the heap grows by minGarbage bytes or by minPercent, whichever is more.
+	minGarbage = 40 << 20
+	minPercent = 30
+	// smallestHeap is the heap that the runtime assumes if the live one is smaller.
+	smallestHeap = 4 << 20
+	// limitPercent of a container's memory is for the runtime. The rest is for the program's code and mapped files.
+	limitPercent = 90
+	// interval is short, because a percentage for a small heap is far too high once the heap has grown.
+	interval = 100 * time.Millisecond
+)
+
+// Start applies the policy to the whole process, until stop is called. GOGC and GOMEMLIMIT take precedence.
+func Start(log *slog.Logger) (stop func()) {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		limitToContainer(log)
+	}
+	if os.Getenv("GOGC") != "" {
+		return func() {}
+	}
+	stopped := make(chan struct{})
+	var pacing sync.WaitGroup
+	pacing.Go(func() { pace(stopped) })
+	return func() {
+		close(stopped)
+		pacing.Wait()
+	}
+}
+
+func limitToContainer(log *slog.Logger) {
+	switch limit, err := memlimit.FromCgroup(); {
+	case err == nil:
+		debug.SetMemoryLimit(int64(min(limit, math.MaxInt64) / 100 * limitPercent))
+	case !errors.Is(err, memlimit.ErrNoLimit):
+		log.Debug("no memory limit of a container was found", "error", err)
+	}
+}
+
+func pace(stopped <-chan struct{}) {
+	current := percent(scanned())
+	defer debug.SetGCPercent(debug.SetGCPercent(current))
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-stopped:
+			return
+		case <-tick.C:
+		}
+		// A change stops the world, so small ones are left out.
+		if next := percent(scanned()); next*10 < current*9 || next*10 > current*11 {
+			current = next
+			debug.SetGCPercent(next)
+		}
+	}
+}
+
+// scanned returns the bytes of which GOGC is a percentage: the live heap, stacks and globals at the last collection.
+func scanned() (bytes uint64) {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"},
+	}
+	metrics.Read(samples)
+	for _, s := range samples {
+		bytes += s.Value.Uint64()
+	}
+	return bytes
+}
+
+func percent(scanned uint64) int {
+	return int(max(minPercent, 100*minGarbage/max(scanned, smallestHeap)))
+}
