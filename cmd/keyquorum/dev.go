@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/netip"
 	"time"
 
 	"github.com/google/uuid"
@@ -49,17 +48,28 @@ func (c *devCommand) Run(ctx context.Context, s *cli.Session) error {
 		stop()
 		return errors.Join(fmt.Errorf("found the cluster of one: %w", err), <-done)
 	}
-	if err := awaitReady(ctx, n); err == nil {
-		url := "http://" + listener.Addr().String()
-		_ = s.Answer(map[string]string{"url": url}, nil, func(out *cli.Printer) { greet(out, url) }) // s.Out remembers the error
+	if awaitReady(ctx, n) != nil {
+		return <-done
 	}
-	return <-done
+	url := "http://" + listener.Addr().String()
+	own := cli.Connection{Addr: []string{url}, Timeout: time.Minute} // there is no other node to ask instead
+	page, err := newConsole(anyLoopbackPort, &cli.Cluster{Connection: own})
+	if err != nil {
+		stop()
+		return errors.Join(fmt.Errorf("listen for the console: %w", err), <-done)
+	}
+	served := make(chan error, 1)
+	go func() { served <- page.Run(ctx) }()
+	answer := map[string]string{"url": url, "console": page.Link()}
+	_ = s.Answer(answer, nil, func(out *cli.Printer) { greet(out, url, page.Link()) }) // s.Out remembers the error
+	err = <-done
+	stop()
+	return errors.Join(err, <-served)
 }
 
 // listenLoopback listens at an address, which only this machine must be able to reach.
 func listenLoopback(address string) (net.Listener, error) {
-	host, _, _ := net.SplitHostPort(address) // it has been checked
-	if ip, err := netip.ParseAddr(host); host != "localhost" && (err != nil || !ip.IsLoopback()) {
+	if !isLoopback(address) {
 		return nil, cli.Usagef("--listen: other machines can reach %s, and there is no access control: use a loopback address such as 127.0.0.1:7400", address)
 	}
 	listener, err := net.Listen("tcp", address)
@@ -95,7 +105,7 @@ func devNode(listener net.Listener) (*node.Node, error) {
 
 // greet prints the node's URL, alone on the first line for scripts, and what to try. It writes only once, so that nothing fails if the
 // reader closes the pipe after the first line, as head does.
-func greet(out *cli.Printer, url string) {
+func greet(out *cli.Printer, url, link string) {
 	out.Printf(`%s
 
 A Keyquorum node in memory, for trying things out. Every program on this machine can use it.
@@ -104,6 +114,8 @@ Issue a token:
   curl -s %[1]s/keyquorum.v1.TokenService/Issue -H 'Content-Type: application/json' -d '{"user": "ada"}'
 
 or: keyquorum issue ada --addr %[1]s
+
+See it in the console: %[2]s
 Stop it with Ctrl-C.
-`, url)
+`, url, link)
 }

@@ -131,7 +131,7 @@ func TestDevListensOnLoopbackOnly(t *testing.T) {
 // A script may read the first line of a pipe and close it, as head does. A second write would then fail.
 func TestDevPrintsItsGreetingInOneWrite(t *testing.T) {
 	var writes writeCounter
-	greet(cli.NewPrinter(&writes, noEnv), "http://127.0.0.1:7400")
+	greet(cli.NewPrinter(&writes, noEnv), "http://127.0.0.1:7400", "http://127.0.0.1:40000/?secret=S")
 	if writes != 1 {
 		t.Errorf("%d writes", writes)
 	}

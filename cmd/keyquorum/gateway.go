@@ -43,7 +43,7 @@ type gatewayCommand struct {
 
 	SecretFile  string `placeholder:"FILE" help:"A password for the callers of /introspect, /revoke and /token, which are off without it."`
 	OAuthIssuer string `name:"oauth-issuer" placeholder:"URL" help:"The gateway's URL in its OAuth metadata, if callers reach it through a proxy."`
-	Region      string `placeholder:"NAME" help:"Where this machine is. Nodes there are asked first."`
+	Region      string `placeholder:"NAME" help:"The gateway's region. Nodes there are preferred."`
 
 	cli.Cluster
 

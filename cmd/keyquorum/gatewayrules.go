@@ -13,9 +13,9 @@ import (
 
 // RuleFlags are the gateway's flags that decide what a page needs.
 type RuleFlags struct {
-	Rules      []string `placeholder:"FILE" help:"What hosts and paths need: see docs/RULES.md. Can be repeated."`
-	Audience   string   `placeholder:"NAME" help:"Who the application is. Required if its tokens are for an audience (aud)."`
-	CookieName string   `placeholder:"NAME" help:"The cookie with the token: by default __Host-session, or __Secure-session if it has a domain or path."`
+	Rules      []string `placeholder:"FILE" help:"A file with access rules for hosts and paths: see docs/RULES.md. Can be repeated."`
+	Audience   string   `placeholder:"NAME" help:"The application's audience (aud). Required if its tokens have one."`
+	CookieName string   `placeholder:"NAME" help:"The name of the cookie with the token. Default: __Host-session, or __Secure-session if it has a domain or path."`
 
 	files []rules.File
 	set   *rules.Set

@@ -72,7 +72,8 @@ func (c *healthCommand) probe(ctx context.Context, s *cli.Session, path string) 
 	case res.StatusCode == http.StatusBadRequest && strings.HasPrefix(line, speaksTLS):
 		return fmt.Errorf("%w: %s speaks TLS: set --tls-ca to the CA that signs the nodes' certificates", rpcclient.ErrUnavailable, node)
 	case res.StatusCode != http.StatusOK && res.StatusCode != http.StatusServiceUnavailable:
-		return fmt.Errorf("%w: %s answers %d: is this a Keyquorum node that has its probes there?", cli.ErrBadAnswer, node, res.StatusCode)
+		return fmt.Errorf("%w: %s answers %d: give the node's --probe-listen address, as in --addr http://127.0.0.1:7403",
+			cli.ErrBadAnswer, node, res.StatusCode)
 	}
 	ok := res.StatusCode == http.StatusOK
 	err = s.Answer(map[string]any{"ok": ok, "answer": line}, nil, func(out *cli.Printer) { out.Printf("%s\n", line) })

@@ -15,6 +15,8 @@ import (
 type initCommand struct {
 	Wait time.Duration `percall:"" min:"0s" placeholder:"30s" help:"Wait up to this long until the nodes have started, joined, and vote. Until then, the cluster is lost if its first node is lost."`
 
+	IfAllEmpty bool `percall:"" help:"Found a cluster only if every node in --addr answers and has no data. For scripts that can run again."`
+
 	recoveryFlags
 	settingsArgs
 	cli.Cluster
@@ -25,6 +27,9 @@ func (c *initCommand) Check() []string {
 	faults := append(c.settingsArgs.Check(), c.check()...)
 	if c.From != "" && len(c.Settings) > 0 {
 		faults = append(faults, `--from: restores the backup's settings: change them afterwards with "keyquorum settings"`)
+	}
+	if c.From != "" && c.IfAllEmpty {
+		faults = append(faults, "--if-all-empty: cannot be used with --from: leave it out")
 	}
 	return faults
 }
@@ -66,6 +71,11 @@ func (c *initCommand) Run(ctx context.Context, s *cli.Session) error {
 func (c *initCommand) found(ctx, waiting context.Context, s *cli.Session, first *rpcclient.Client) error {
 	var res *v1.InitResponse
 	err := persist(waiting, func() (err error) {
+		if c.IfAllEmpty {
+			if res, err = c.existingCluster(ctx); res != nil || err != nil {
+				return err
+			}
+		}
 		res, err = first.Init(ctx, &v1.InitRequest{Settings: &c.given})
 		return err
 	})
@@ -79,6 +89,37 @@ func (c *initCommand) found(ctx, waiting context.Context, s *cli.Session, first 
 			out.Printf("Founded cluster %s.\n", res.GetClusterId())
 		}
 	})
+}
+
+// existingCluster returns the cluster that one of the nodes is in, or nil if all are empty. The first node cannot tell
+// that alone: it may have lost its disk, and not have discovered the others yet.
+func (c *initCommand) existingCluster(ctx context.Context) (*v1.InitResponse, error) {
+	var doubt error
+	for i, address := range c.Addr {
+		res, err := c.statusAt(ctx, address)
+		switch {
+		case res.GetClusterId() != "":
+			return &v1.InitResponse{ClusterId: res.GetClusterId(), AlreadyFounded: true}, nil
+		case err != nil:
+			if e, ok := errors.AsType[*rpcclient.Error](err); ok {
+				e.Message += "; nothing was founded, as this node may have a cluster: start it, or see its log"
+			}
+			doubt = err
+		case i > 0 && (res.GetAwaitedVoters() > 0 || res.GetTerm() > 0): // Init judges the first node's data
+			doubt = fmt.Errorf("%w: nothing was founded, as the node at %s has data of a cluster: "+
+				"start its other members, or recover it from a backup", errNotReady, address)
+		}
+	}
+	return nil, doubt
+}
+
+func (c *initCommand) statusAt(ctx context.Context, address string) (*v1.StatusResponse, error) {
+	node, err := c.One(address, c.Cluster.Wait())
+	if err != nil {
+		return nil, err
+	}
+	defer node.Close()
+	return node.Status(ctx)
 }
 
 var errNotReady = errors.New("not ready yet")

@@ -65,7 +65,11 @@ func TestMain(m *testing.M) {
 		main()
 	}
 	flag.Parse()
-	if err := flag.Set("test.parallel", "6"); err != nil { // they mostly wait
+	parallel := "6" // they mostly wait
+	if testing.Short() {
+		parallel = "1" // "make race" has one slow processor, on which other tests would starve nodes into elections
+	}
+	if err := flag.Set("test.parallel", parallel); err != nil {
 		panic(err)
 	}
 	os.Exit(m.Run())

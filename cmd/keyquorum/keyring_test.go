@@ -5,15 +5,18 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/seal"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
 // This is a complete rotation, as an operator does it.
@@ -56,6 +59,39 @@ func TestKeyringIsRotatedByHand(t *testing.T) {
 	n1 = serveNode(t, dir, "n1", "--join", n2.gossip)
 	at(t, n1.rpc).must(0, "init", "--wait", "20s")
 	awaitVerdict(t, at(t, n1.rpc), token, 0)
+}
+
+// lateLeader reports the master keys in a file as held only by a follower, and then as primary.
+type lateLeader struct {
+	keyquorumv1connect.UnimplementedKeyringServiceHandler
+
+	file  string
+	asked atomic.Bool
+}
+
+func (l *lateLeader) KeyringStatus(ctx context.Context, _ *v1.KeyringStatusRequest) (*v1.KeyringStatusResponse, error) {
+	ring, err := seal.File(l.file).Load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	res, state := new(v1.KeyringStatusResponse), v1.MasterKey_UNUSED
+	if l.asked.Swap(true) {
+		state = v1.MasterKey_PRIMARY
+	}
+	for _, id := range ring.IDs() {
+		res.MasterKeys = append(res.MasterKeys, &v1.MasterKey{Id: id, State: state})
+	}
+	return res, nil
+}
+
+func TestARotationWaitsForTheLeaderToLoadTheKey(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "keyring")
+	(&shell{t: t}).must(0, "keyring", "init", file)
+	_, handler := keyquorumv1connect.NewKeyringServiceHandler(&lateLeader{file: file})
+	node := httptest.NewServer(handler)
+	defer node.Close()
+	wants(t, at(t, node.URL).must(0, "keyring", "rotate", file, "--wait").out, "All keys are sealed under master key ")
 }
 
 func TestKeyringCommandsSayWhatIsMissing(t *testing.T) {

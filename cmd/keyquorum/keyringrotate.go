@@ -54,7 +54,7 @@ func (c *keyringRotateCommand) await(ctx context.Context, s *cli.Session, id uin
 			progress = "no node answers"
 		case err != nil:
 			return nil, err
-		case key.GetState() > v1.MasterKey_PRIMARY:
+		case key.GetState() == v1.MasterKey_OLDER, key.GetState() == v1.MasterKey_RETIRED: // UNUSED: the leader lacks it
 			return nil, fmt.Errorf("master key %d is already %s", id, stateName(key.GetState()))
 		case key.GetState() == v1.MasterKey_PRIMARY && status.GetKeysToRewrap() == 0:
 			return key, nil

@@ -12,7 +12,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/gcpolicy"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/server"
@@ -27,7 +31,7 @@ type serveCommand struct {
 	server.Settings
 
 	Timing   string `oneof:"lan,wan" default:"lan" placeholder:"lan" help:"How far apart the voters are: lan (round trips up to 50 ms) or wan (longer). The same on every node."`
-	LogLevel string `oneof:"debug,info,warn,error" default:"info" placeholder:"info" help:"What to log: debug (all), info, warn or error."`
+	LogLevel string `oneof:"debug,info,warn,error" default:"info" placeholder:"info" help:"The lowest level to log: debug, info, warn or error."`
 	Insecure bool   `help:"Start without TLS and access control: whoever reaches a port of this node can issue tokens for anybody, and change the cluster."`
 	cli.Format
 
@@ -83,6 +87,7 @@ func (c *serveCommand) checkTLS() []string {
 
 func (c *serveCommand) Run(ctx context.Context, s *cli.Session) error {
 	log := c.logger(s.Err)
+	defer gcpolicy.Start(log)()
 	m, err := c.open(ctx, s, log)
 	if err != nil {
 		return err
@@ -117,7 +122,10 @@ func (c *serveCommand) open(ctx context.Context, s *cli.Session, log *slog.Logge
 		Timing: map[string]timing.Timing{"lan": timing.LAN(), "wan": timing.WAN()}[c.Timing], Logger: log,
 	}}
 	m, err := retry(ctx, log, "DNS, to look up an address to listen at", isDNS,
-		func() (*server.Server, error) { return server.Open(config) })
+		func() (*server.Server, error) {
+			config.Node.Registry = processRegistry() // a failed attempt leaves its metrics behind
+			return server.Open(config)
+		})
 	if err != nil {
 		return nil, err
 	}
@@ -221,4 +229,11 @@ func bound(listen, reached string) string {
 	host, _, _ := net.SplitHostPort(listen)
 	_, port, _ := net.SplitHostPort(reached)
 	return net.JoinHostPort(host, port)
+}
+
+// processRegistry returns a registry with the standard metrics of a Go process.
+func processRegistry() *prometheus.Registry {
+	r := prometheus.NewRegistry()
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return r
 }

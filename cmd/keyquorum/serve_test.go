@@ -131,7 +131,13 @@ func TestThreeNodesByHand(t *testing.T) {
 	wants(t, first.must(0, "settings", "leader-region=").out, "leader-region=\n")
 	wants(t, first.must(1, "settings", "max-staleness=10s").errors, "settings.maxStaleness: is set when the cluster is founded")
 
-	wants(t, first.must(0, "status").out, "n1    leader", "n2    voter", "n3    voter", "addresses: n1 "+n1.rpc)
+	roles := regexp.MustCompile(`(?m)^n[123]    (leader|voter) `)
+	awaitThat(t, func() bool { // any of them can lead by now
+		r := first.run("status")
+		rows := strings.Join(roles.FindAllString(r.out, -1), "")
+		return r.code == 0 && strings.Count(rows, "leader") == 1 && strings.Count(rows, "voter") == 2 &&
+			strings.Contains(r.out, "addresses: n1 "+n1.rpc)
+	})
 	wants(t, first.must(0, "remove", "n3").out, "n3 is removed", "empty its data directory")
 	awaitLine(t, &shell{t: t}, "removed from its cluster", "health", "--addr", n3.probes)
 	awaitStatus(t, third, 1, "one more loss stops writes: "+n3.rpc+" has not joined: see its /readyz", "n3 was asked first, and is not ready: ")

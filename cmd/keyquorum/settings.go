@@ -174,15 +174,15 @@ func (*settingsCommand) Help() string {
 forget-after=0s: Delete an unnamed session this long after its last token has expired. 0s: never.
 issuer=keyquorum: The tokens' issuer (iss).
 min-ttl=1s: The shortest lifetime of a token.
-default-ttl=15m: Its lifetime if the request names none.
-max-ttl=24h: The longest.
-wanted-voters=5: How many nodes vote, if there are as many; odd.
+default-ttl=15m: The lifetime of a token if the request names none.
+max-ttl=24h: The longest lifetime of a token.
+wanted-voters=5: The maximum number of voters; must be odd.
 leader-region=: The region that should have the leader. Empty: any.
-max-staleness=5s: How old a node's state can be for it to verify. Only init can set it.
+max-staleness=5s: A node with an older state refuses to verify. Only init can set it.
 audit-issued=true: Whether there is an audit record for each issued token.
-leases=true: Whether services may verify tokens from their own memory.
+leases=true: Whether clients and gateways may cache tokens.
 max-session=720h: The longest session with a refresh token. A change applies to new sessions.
-sessions-per-user=1000: One more ends the user's session that was not renewed for longest.
+sessions-per-user=1000: Beyond this, the user's least recently renewed session ends.
 adopt-until=: Until when legacy tokens can be adopted: a time, or a duration from now. now: end it for good.`
 }
 

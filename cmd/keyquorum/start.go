@@ -14,6 +14,7 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/gcpolicy"
 	"github.com/keyquorum/keyquorum/internal/server"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -77,6 +78,7 @@ func (c *startCommand) Run(ctx context.Context, s *cli.Session) (err error) {
 		return err
 	}
 	c.log = serve.logger(s.Err)
+	defer gcpolicy.Start(c.log)()
 	dir.renew(c.log) // also if the data is lost: the recovery needs valid certificates
 	if err := dir.checkIntact(serve); err != nil {
 		return err

@@ -20,8 +20,8 @@ type statusCommand struct{ cli.Cluster }
 
 func (c *statusCommand) Run(ctx context.Context, s *cli.Session) error {
 	res, err := c.Client.Status(ctx)
-	if c.refusedToken(err) && !s.JSON {
-		s.Out.Paragraph("QUORUM LOST, it seems: nodes without a leader accept no API token. Use a client certificate: --tls-cert and --tls-key.")
+	if refusedToken(&c.Cluster, err) && !s.JSON {
+		s.Out.Paragraph(tokenWithoutQuorum)
 	}
 	if err != nil {
 		return err
@@ -50,8 +50,11 @@ func (c *statusCommand) Run(ctx context.Context, s *cli.Session) error {
 	return cmp.Or(err, state)
 }
 
+const tokenWithoutQuorum = "QUORUM LOST, it seems: nodes without a leader accept no API token. " +
+	"Use a client certificate: --tls-cert and --tls-key."
+
 // refusedToken reports whether the nodes could not check the caller's API token, which happens if they have no leader.
-func (c *statusCommand) refusedToken(err error) bool {
+func refusedToken(c *cli.Cluster, err error) bool {
 	failed, ok := errors.AsType[*rpcclient.Error](err)
 	return ok && c.WithAPIToken && failed.Kind() == rpcclient.ErrUnavailable && failed.RequestID != ""
 }

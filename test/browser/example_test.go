@@ -235,6 +235,12 @@ func build(t *testing.T, pkg string) string {
 // URL, and its second.
 func run(t *testing.T, program string, args ...string) (url, second string) {
 	t.Helper()
+	return runUntil(t, 2, program, args...)
+}
+
+// runUntil is run for a program that prints one line, or two.
+func runUntil(t *testing.T, printed int, program string, args ...string) (url, second string) {
+	t.Helper()
 	ctx, end := context.WithCancel(context.Background())
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
@@ -254,7 +260,9 @@ func run(t *testing.T, program string, args ...string) (url, second string) {
 		}
 	})
 	url, _ = lines.ReadString('\n')
-	second, _ = lines.ReadString('\n')
+	if printed > 1 {
+		second, _ = lines.ReadString('\n')
+	}
 	go func() {
 		defer close(rest)
 		_, _ = io.Copy(io.Discard, lines)

@@ -20,12 +20,12 @@ const apiTokenEnv = envPrefix + "API_TOKEN"
 // Connection has the flags for the connection to the nodes.
 type Connection struct {
 	Addr    []string      `form:"node" default:"127.0.0.1:7400" placeholder:"HOST:PORT" help:"Nodes to ask, in this order."`
-	Timeout time.Duration `min:"1ms" placeholder:"10s" help:"For all nodes together. Default: 10s; revoke: 30s."`
+	Timeout time.Duration `min:"1ms" placeholder:"10s" help:"Time limit for a call, including retries. Default: 10s; revoke: 30s."`
 
-	TLSCA        string `name:"tls-ca" placeholder:"FILE" help:"Use TLS; the CAs that sign the nodes' certificates."`
-	TLSCert      string `name:"tls-cert" and:"cert" placeholder:"FILE" help:"Your certificate."`
-	TLSKey       string `name:"tls-key" and:"cert" placeholder:"FILE" help:"Its private key."`
-	APITokenFile string `name:"api-token-file" placeholder:"FILE" help:"Your API token. Or set KEYQUORUM_API_TOKEN to it."`
+	TLSCA        string `name:"tls-ca" placeholder:"FILE" help:"The CAs of the nodes' certificates. Turns on TLS."`
+	TLSCert      string `name:"tls-cert" and:"cert" placeholder:"FILE" help:"The client certificate."`
+	TLSKey       string `name:"tls-key" and:"cert" placeholder:"FILE" help:"The client certificate's private key."`
+	APITokenFile string `name:"api-token-file" placeholder:"FILE" help:"A file with the API token. Or set KEYQUORUM_API_TOKEN."`
 }
 
 // Wait returns the time limit for an answer that needs no waiting.
@@ -90,7 +90,6 @@ func (c *Cluster) connect(env func(string) (string, bool)) []string {
 		return faults
 	}
 	c.WithAPIToken = isSet || c.APITokenFile != ""
-	c.options = []rpcclient.Option{rpcclient.InOrder()}
 	if c.TLSCA != "" {
 		c.options = append(c.options, rpcclient.WithTLS(rpcclient.TLSFiles{CA: c.TLSCA, Certificate: c.TLSCert, Key: c.TLSKey}))
 	}
@@ -100,7 +99,7 @@ func (c *Cluster) connect(env func(string) (string, bool)) []string {
 	if isSet {
 		c.options = append(c.options, rpcclient.WithAPIToken(c.apiToken))
 	}
-	options := slices.Clone(c.options)
+	options := append(slices.Clone(c.options), rpcclient.InOrder())
 	if c.Timeout != 0 {
 		options = append(options, rpcclient.WithTimeout(c.Timeout))
 	}
@@ -113,5 +112,6 @@ func (c *Cluster) connect(env func(string) (string, bool)) []string {
 
 // One returns a client of one node, with the same credentials. The caller closes it.
 func (c *Cluster) One(address string, timeout time.Duration) (*rpcclient.Client, error) {
-	return rpcclient.New([]string{address}, slices.Concat(c.options, []rpcclient.Option{rpcclient.WithTimeout(timeout)})...)
+	options := append(slices.Clone(c.options), rpcclient.InOrder(), rpcclient.WithTimeout(timeout))
+	return rpcclient.New([]string{address}, options...)
 }

@@ -33,7 +33,7 @@ func newMetrics(clients *clients, watches *watches) *metrics {
 			return sum
 		})
 	}
-	total("keyquorum_gateway_hits_total", "Valid tokens that were verified from memory.",
+	total("keyquorum_gateway_hits_total", "Valid tokens that were verified from the cache.",
 		func(s client.Stats) uint64 { return s.Hits })
 	total("keyquorum_gateway_misses_total", "Valid tokens that a node verified.",
 		func(s client.Stats) uint64 { return s.Misses })

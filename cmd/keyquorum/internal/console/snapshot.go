@@ -1,0 +1,131 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+var errOtherNode = errors.New("another node answers at its address")
+
+// Node is a member, with what it has answered.
+type Node struct {
+	Member *v1.Member
+	// Status is nil if the member has not returned one.
+	Status *v1.StatusResponse
+
+	activity *v1.ActivityResponse
+}
+
+// snapshot is the result of one poll. It never changes.
+type snapshot struct {
+	// status is that of the best node. If it is nil, statusErr says why.
+	status                 *v1.StatusResponse
+	statusErr, activityErr error
+	leader                 string
+	// nodes are sorted by name.
+	nodes   []Node
+	health  Health
+	polled  time.Time
+	samples []sample
+	// skew is how far the cluster's time is ahead of this machine's.
+	skew time.Duration
+
+	// clients are the nodes that pages ask, the best first.
+	clients []*rpcclient.Client
+	timeout time.Duration
+}
+
+// maxAsked is how many nodes a page asks for one answer.
+const maxAsked = 2
+
+func newSnapshot(cfg Config, peers []*peer, members []*v1.Member) *snapshot {
+	peers = slices.SortedStableFunc(slices.Values(peers), byRank)
+	best := peers[0]
+	s := &snapshot{
+		status: best.status, statusErr: best.err, activityErr: best.activityErr, timeout: cfg.Timeout,
+		leader: cmp.Or(best.status.GetLeaderId(), best.members.GetLeaderId()),
+	}
+	for _, p := range peers {
+		if p.client != nil && !errors.Is(p.err, errOtherNode) && p.rank() == best.rank() && len(s.clients) < maxAsked {
+			s.clients = append(s.clients, p.client)
+		}
+	}
+	for _, member := range members {
+		n := Node{Member: member}
+		if i := slices.IndexFunc(peers, func(p *peer) bool { return p.nodeID() == member.GetNodeId() }); i >= 0 {
+			n.Status, n.activity = peers[i].status, peers[i].activity
+		}
+		s.nodes = append(s.nodes, n)
+	}
+	slices.SortStableFunc(s.nodes, func(a, b Node) int { return cmp.Compare(a.Member.GetName(), b.Member.GetName()) })
+	if clock := s.status.GetClock(); clock.GetKnown() {
+		if skew := time.Until(clock.GetTime().AsTime()); skew.Abs() > cfg.Timeout { // less may be the poll's own delay
+			s.skew = skew
+		}
+	}
+	switch {
+	case s.status != nil:
+		s.health = cfg.Rules.Conclude(s.status, s.nodes)
+	case isDenied(s.statusErr):
+		s.health = Health{Level: Unknown, Verdict: problemOf(s.statusErr, "The cluster's health", identity.Operator).Text}
+	default:
+		s.health = Health{Level: Bad, Verdict: cfg.Rules.Unanswered(s.statusErr), Warnings: []string{reasonOf(s.statusErr)}}
+	}
+	return s
+}
+
+// now returns the cluster's time, as far as it is known.
+func (s *snapshot) now() time.Time { return time.Now().Add(s.skew) }
+
+// leaderless reports whether requests that need a quorum are bound to fail.
+func (s *snapshot) leaderless() bool {
+	return s.leader == "" && (s.status != nil || isDenied(s.statusErr))
+}
+
+// nameOf returns the name of the member with that id, or else the id.
+func (s *snapshot) nameOf(id string) string {
+	for _, n := range s.nodes {
+		if n.Member.GetNodeId() == id {
+			return cmp.Or(n.Member.GetName(), id)
+		}
+	}
+	return id
+}
+
+// ask calls do for one node after another, until one gives a definite answer.
+func ask[T any](
+	ctx context.Context, s *snapshot, timeout time.Duration, do func(context.Context, *rpcclient.Client) (T, error),
+) (res T, err error) {
+	err = s.statusErr // if there is no client
+	for _, client := range s.clients {
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		res, err = do(attempt, client)
+		cancel()
+		if !isUnanswered(err) {
+			break
+		}
+	}
+	return res, err
+}
+
+// askFreshOrStale is ask for a read that needs a quorum, unless it accepts a stale state.
+func askFreshOrStale[T any](
+	ctx context.Context, s *snapshot, do func(ctx context.Context, node *rpcclient.Client, stale bool) (T, error),
+) (res T, stale bool, err error) {
+	try := func(ctx context.Context, node *rpcclient.Client) (T, error) { return do(ctx, node, stale) }
+	if !s.leaderless() {
+		if res, err = ask(ctx, s, s.timeout, try); !isUnanswered(err) {
+			return res, false, err
+		}
+	}
+	stale = true
+	res, err = ask(ctx, s, s.timeout, try)
+	return res, true, err
+}
