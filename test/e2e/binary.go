@@ -38,7 +38,8 @@ func Main(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	binary = filepath.Join(dir, "keyquorum")
-	build := exec.Command("go", "build", "-o", binary, root+"/cmd/keyquorum") //nolint:noctx // it ends with the build
+	build := exec.Command("go", "build", "-o", binary, "./cmd/keyquorum") //nolint:noctx // it ends with the build
+	build.Dir = root
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build the binary: %v\n%s", err, out)

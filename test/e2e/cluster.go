@@ -113,7 +113,7 @@ func (c *Cluster) seeds() string {
 func (c *Cluster) Found() {
 	c.t.Helper()
 	for _, n := range c.Nodes {
-		n.launch()
+		n.Launch()
 	}
 	Await(c.t, "the cluster to be founded", func() bool {
 		_, err := c.Nodes[0].API().Init(c.ctx(), &v1.InitRequest{})

@@ -85,7 +85,7 @@ func (n *Node) Running() bool { return n.proc != nil && !n.proc.ended() }
 // Start starts the node's process, and waits until it answers requests.
 func (n *Node) Start() {
 	n.t.Helper()
-	n.launch()
+	n.Launch()
 	Await(n.t, n.Name+" to take requests", func() bool {
 		if n.proc.ended() {
 			n.t.Fatalf("%s has ended with exit code %d", n.Name, n.proc.exit(n.t, 0))
@@ -116,7 +116,8 @@ func (n *Node) Certificate() certs.Files {
 	return files
 }
 
-func (n *Node) launch() {
+// Launch starts the node's process, and does not wait for it.
+func (n *Node) Launch() {
 	n.t.Helper()
 	if n.Running() {
 		n.t.Fatalf("%s runs already", n.Name)
@@ -151,7 +152,7 @@ func (n *Node) credentials() []string {
 func (n *Node) Refuses() string {
 	n.t.Helper()
 	before := len(n.Log())
-	n.launch()
+	n.Launch()
 	if code := n.proc.exit(n.t, Timeout); code != 1 {
 		n.t.Errorf("%s exits %d, want 1", n.Name, code)
 	}

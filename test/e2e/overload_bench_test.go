@@ -19,11 +19,20 @@ import (
 )
 
 // BenchmarkOverload measures the capacity of three nodes over TLS with 700 callers of one Go client. The client then
-// offers five times as much, with up to 8,000 calls in flight, while it logs users out and verifies a cached token.
+// offers five times as much, with as many calls in flight as it admits (8,896), while
+// it logs users out and verifies a cached token. Goodput is compared with the mean capacity before and after that.
 // An iteration is one second of overload: use -benchtime 20x.
+//
+// The callers share the nodes' processors, so it matters whether each call gets a new goroutine.
 func BenchmarkOverload(b *testing.B) {
+	b.Run("goroutines=reused", func(b *testing.B) { overload(b, true) })
+	b.Run("goroutines=new", func(b *testing.B) { overload(b, false) })
+}
+
+func overload(b *testing.B, reuse bool) {
+	b.Helper()
 	var dials dialCounter
-	f, ctx := &flood{app: secureClient(b, &dials)}, b.Context()
+	f, ctx := &flood{app: secureClient(b, &dials), reuse: reuse}, b.Context()
 	cached, err := f.app.Issue(ctx, "cached", nil)
 	if err != nil {
 		b.Fatal(err)
@@ -34,8 +43,6 @@ func BenchmarkOverload(b *testing.B) {
 	f.offered.Store(0)
 
 	flooding, stop := context.WithCancel(ctx)
-	defer f.calls.Wait()
-	defer stop()
 	f.calls.Go(func() { f.offer(flooding, 5*capacity) })
 	var logouts []time.Duration
 	pace := time.Tick(20 * time.Millisecond)
@@ -52,8 +59,12 @@ func BenchmarkOverload(b *testing.B) {
 		}
 	}
 	goodput := float64(f.issued.Load()) / b.Elapsed().Seconds()
+	offered := float64(f.offered.Load()) / b.Elapsed().Seconds()
+	stop()
+	f.calls.Wait()
+	capacity = (capacity + f.capacity(ctx, 4*time.Second)) / 2
 	b.ReportMetric(capacity, "capacity/s")
-	b.ReportMetric(float64(f.offered.Load())/b.Elapsed().Seconds(), "offered/s")
+	b.ReportMetric(offered/capacity, "offered/capacity")
 	b.ReportMetric(goodput, "goodput/s")
 	b.ReportMetric(goodput/capacity, "goodput/capacity")
 	b.ReportMetric(float64(dials.n.Load()), "connections")
@@ -81,6 +92,7 @@ func secureClient(b *testing.B, dials *dialCounter) *client.Client {
 	files := c.CA().Client(b, "shop", identity.Issuer, identity.Revoker, identity.Verifier)
 	app, err := client.New(client.Config{
 		Addrs: []string{c.Leader().Addr()}, CAFile: files.CA, CertFile: files.Certificate, KeyFile: files.Key,
+		CallStream:    client.CallStreamOn,
 		WrapTransport: func(next http.RoundTripper) http.RoundTripper { dials.next = next; return dials },
 	})
 	if err != nil {
@@ -95,6 +107,10 @@ type flood struct {
 	app             *client.Client
 	calls           sync.WaitGroup
 	offered, issued atomic.Int64
+	// With reuse, due counts the calls to make, and starting is set while a caller has yet to run.
+	reuse    bool
+	due      atomic.Int64
+	starting atomic.Bool
 }
 
 func (f *flood) issue(ctx context.Context) {
@@ -117,24 +133,34 @@ func (f *flood) capacity(ctx context.Context, d time.Duration) float64 {
 	return float64(f.issued.Load()-before) / time.Since(start).Seconds()
 }
 
-// offer starts calls at a fixed rate until ctx ends. It skips those that are due while all callers are busy.
+// offer makes calls at a fixed rate until ctx ends.
 func (f *flood) offer(ctx context.Context, perSecond float64) {
-	due := make(chan struct{})
-	defer close(due)
-	for range 8000 {
-		f.calls.Go(func() {
-			for range due {
-				f.issue(context.WithoutCancel(ctx))
-			}
-		})
-	}
-	pace := time.Tick(time.Millisecond)
-	for start, n := time.Now(), 0.0; ctx.Err() == nil; <-pace {
-		for until := perSecond * time.Since(start).Seconds(); n < until; n++ {
-			select {
-			case due <- struct{}{}:
-			default:
-			}
+	pace, calls := time.Tick(time.Millisecond), context.WithoutCancel(ctx)
+	for start, n := time.Now(), int64(0); ctx.Err() == nil; <-pace {
+		until := int64(perSecond * time.Since(start).Seconds())
+		if f.reuse {
+			f.due.Add(until - n)
+			n = until
+			f.addCaller(calls)
+		}
+		for ; n < until; n++ {
+			f.calls.Go(func() { f.issue(calls) })
 		}
 	}
+}
+
+// addCaller makes sure that a goroutine is about to make the calls that are due. One whose call is refused goes on with
+// the next.
+func (f *flood) addCaller(ctx context.Context) {
+	if !f.starting.CompareAndSwap(false, true) {
+		return
+	}
+	f.calls.Go(func() {
+		f.starting.Store(false)
+		for f.due.Add(-1) >= 0 {
+			f.addCaller(ctx) // in case this call waits
+			f.issue(ctx)
+		}
+		f.due.Add(1)
+	})
 }

@@ -34,6 +34,9 @@ type Services struct {
 // servicesKey is the environment variable by which the test's binary becomes such a process. Its value is the number of clients.
 const servicesKey = "KEYQUORUM_TEST_SERVICES"
 
+// manyServices is the number of clients from which all use call streams. Of fewer, half do.
+const manyServices = 1000
+
 // StartServices starts a process with so many clients, and with credentials of its own. It ends with the test.
 func (c *Cluster) StartServices(clients int) *Services {
 	c.t.Helper()
@@ -122,9 +125,43 @@ func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := n.RoundTripper.RoundTrip(r)
 	if err == nil && n.cut.Load() {
 		_ = res.Body.Close()
-		return nil, errors.New("the network is cut")
+		return nil, errCut
+	}
+	if err == nil {
+		res.Body = &cutBody{res.Body, n.cut}
 	}
 	return res, err
+}
+
+var errCut = errors.New("the network is cut")
+
+// cutBody loses what arrives on a stream while the network is cut.
+type cutBody struct {
+	io.ReadCloser
+	cut *atomic.Bool
+}
+
+func (b *cutBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.cut.Load() {
+		return 0, errCut
+	}
+	return n, err
+}
+
+func newClients(size int, cut *atomic.Bool) (clients []*client.Client, err error) {
+	clients = make([]*client.Client, size)
+	for i := range clients {
+		cfg := client.FromEnv()
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return &network{next, cut} }
+		if size >= manyServices || i%2 == 0 {
+			cfg.CallStream = client.CallStreamOn
+		}
+		if clients[i], err = client.New(cfg); err != nil {
+			return nil, err
+		}
+	}
+	return clients, nil
 }
 
 // serve is the process. It answers each line of its input with a line.
@@ -135,14 +172,10 @@ func serve(count string) int {
 		return 1
 	}
 	var cut atomic.Bool
-	clients := make([]*client.Client, size)
-	for i := range clients {
-		cfg := client.FromEnv()
-		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return &network{next, &cut} }
-		if clients[i], err = client.New(cfg); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
+	clients, err := newClients(size, &cut)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
 	}
 	all := func(do func(*client.Client)) {
 		var done sync.WaitGroup

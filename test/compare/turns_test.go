@@ -1,0 +1,149 @@
+//go:build linux
+
+package compare
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/pprof"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/keyquorum/keyquorum/test/e2e"
+)
+
+// errWrong marks an answer that no load on the machine excuses.
+var errWrong = errors.New("wrong answer")
+
+// call makes the call with a number, and checks its answer.
+type call func(i int) error
+
+// repeated returns a call that only fails with a wrong answer, or after failing for a minute.
+func (c call) repeated() call {
+	return func(i int) (err error) {
+		done := func() bool {
+			err = c(i)
+			return err == nil || errors.Is(err, errWrong)
+		}
+		if !done() {
+			e2e.Within(e2e.Timeout, done)
+		}
+		return err
+	}
+}
+
+// unlimited is a number of calls, or a time, that is never reached.
+const unlimited = math.MaxInt
+
+// load is the work of one turn. It ends after a number of calls or a time, whichever is first.
+type load struct {
+	callers, calls int
+	time           time.Duration
+}
+
+// run returns how many calls were made, at least one. No number is used twice.
+func (l load) run(c call) (int, error) {
+	var stop atomic.Bool
+	defer time.AfterFunc(l.time, func() { stop.Store(true) }).Stop()
+	var made atomic.Int64
+	var callers errgroup.Group
+	for first := range l.callers {
+		callers.Go(func() error {
+			var n int64 // a shared counter would cost as much as a cached verification
+			for i := first; i < l.calls && (i == 0 || !stop.Load()); i += l.callers {
+				if err := c(i); err != nil {
+					stop.Store(true)
+					return err
+				}
+				n++
+			}
+			made.Add(n)
+			return nil
+		})
+	}
+	err := callers.Wait()
+	return int(made.Load()), err
+}
+
+// side prepares a turn, which is not timed, and returns its call.
+type side func() call
+
+func always(c call) side { return func() call { return c } }
+
+// sample has a figure from each turn.
+type sample []float64
+
+func (s sample) median() float64 {
+	sorted := slices.Sorted(slices.Values(s))
+	return (sorted[(len(s)-1)/2] + sorted[len(s)/2]) / 2
+}
+
+// score is what one side has achieved.
+type score struct {
+	figures sample
+	// allocations are those of the callers' process, for each call.
+	allocations sample
+}
+
+// byTurns measures calls per second. Of several setups of the peer, the fastest counts.
+func (s *site) byTurns(callers, calls int, ours side, peers ...side) (our, peer score) {
+	l := load{callers, calls, *turnTime}
+	sides := append([]side{ours}, peers...)
+	scores := make([]score, len(sides))
+	for turn := range *turns {
+		for k := range sides {
+			next := (turn + k) % len(sides) // no side is always first
+			s.turn(l, sides[next](), &scores[next])
+		}
+	}
+	if *profiles != "" {
+		s.profile(l, ours)
+	}
+	return scores[0], slices.MaxFunc(scores[1:], func(a, b score) int {
+		return cmp.Compare(a.figures.median(), b.figures.median())
+	})
+}
+
+func (s *site) turn(l load, c call, into *score) {
+	runtime.GC() // no side collects the other's garbage
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	begun := time.Now()
+	made := float64(s.run(l, c))
+	into.figures = append(into.figures, made/time.Since(begun).Seconds())
+	runtime.ReadMemStats(&after)
+	into.allocations = append(into.allocations, float64(after.Mallocs-before.Mallocs)/made)
+}
+
+// run fails the test at the first error.
+func (s *site) run(l load, c call) int {
+	if *patient {
+		c = c.repeated()
+	}
+	made, err := l.run(c)
+	check(s.t, err)
+	return made
+}
+
+func (s *site) profile(l load, ours side) {
+	check(s.t, os.MkdirAll(*profiles, 0o750))
+	name := s.row
+	if s.mode {
+		name += "-tls"
+	}
+	file, err := os.Create(filepath.Join(*profiles, name+".pprof"))
+	check(s.t, err)
+	defer file.Close()
+	check(s.t, pprof.StartCPUProfile(file))
+	defer pprof.StopCPUProfile()
+	for range *turns {
+		s.run(l, ours())
+	}
+}
