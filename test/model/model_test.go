@@ -4,6 +4,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -98,14 +99,15 @@ func TestBoundsOfRulesAreSound(t *testing.T) {
 	}
 }
 
-// docs/PROTOCOL.md has a section for each rule, in the order of Rules, and no other sections of that kind.
+// docs/PROTOCOL.md has a table row for each rule, in the order of Rules, and for no other.
 func TestDocumentHasEachRule(t *testing.T) {
 	text, err := os.ReadFile("../../docs/PROTOCOL.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	section, _, _ := strings.Cut(string(text), "\n### Rules of leases") // they have a model of their own
 	var documented []Rule
-	for _, m := range regexp.MustCompile("(?m)^### `([a-z0-9-]+)`$").FindAllSubmatch(text, -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z0-9-]+)` \\|").FindAllStringSubmatch(section, -1) {
 		documented = append(documented, Rule(m[1]))
 	}
 	if !slices.Equal(documented, Rules()) {

@@ -30,7 +30,6 @@ var options = map[string]sim.Options{
 	"drop-before-lease":                       revoking(sim.AppPause),
 	"lease-and-quarter":                       revoking(sim.AppPause),
 	"member-known-by-its-address":             {Faults: []sim.Fault{sim.Readdress}, Replicas: true},
-	"old-snapshot-let-through":                only(sim.Messages, sim.Lag, sim.Crash, sim.Lone),
 	"ready-before-it-votes":                   only(sim.Rollout),
 	"requests-wait-for-a-snapshot":            only(sim.Stall),
 	"revoke-finds-nothing-to-do-and-returns":  {Faults: []sim.Fault{sim.Lone, sim.Halves, sim.Pause}, Revoking: true},
@@ -39,7 +38,6 @@ var options = map[string]sim.Options{
 	"sync-lost":                               only(sim.Crash, sim.Blackout),
 	"ticks-of-earlier-leaders-forgotten":      only(sim.Lone, sim.Halves, sim.OneWay, sim.Pause),
 	"tokens-issued-before-all-have-the-time":  only(sim.ClocksOff),
-	"waiter-joins-a-round-already-asked":      only(sim.Slow, sim.Halves, sim.Lone, sim.OneWay),
 }
 
 // tests has the tests that find a fault for which the simulation would need too many seeds: the folder of the package, and the test's name.
@@ -92,6 +90,7 @@ var tests = map[string][2]string{
 	"new-id":                     {"client", "TestAClientThatSaysGoodbyeUsesNoLease"},
 	"noted-before-look":          {"node/leases", "TestOnlyCallersWithAVerdictAreAsked"},
 	"noted-with-state":           {"node/leases", "TestAnAnswerIsAboutOneState"},
+	"old-snapshot-let-through":   {"node/consensus/raftnet", "TestALateSnapshotDoesNotRestoreAnOlderState"},
 	"old-verdicts-refused":       {"client", "TestLateVerdictsAreNotKept"},
 	"oldest-lease-holds":         {"node/leases", "TestARevocationWaitsUntilCallersAcknowledgeIt"},
 	"others-dropped":             {"client", "TestAClientDropsWhatTheNodeDoesNotKnow"},
@@ -102,6 +101,8 @@ var tests = map[string][2]string{
 	"unknown-is-any":             {"node/leases", "TestOnlyCallersWithAVerdictAreAsked"},
 	"verdicts-of-one-cluster":    {"client", "TestLateVerdictsAreNotKept"},
 	"verdicts-of-this-id":        {"client", "TestLateVerdictsAreNotKept"},
+
+	"waiter-joins-a-round-already-asked": {"node/freshness", "TestWaitersShareTheNextRound"},
 
 	"watch-cancel-before-seen":   {"test/cluster", "TestWatchesUnderFaults"},
 	"watch-ask-before-seen":      {"test/cluster", "TestAWatchIsCancelledBeforeTheLogoutReturns"},

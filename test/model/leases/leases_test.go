@@ -158,7 +158,8 @@ func TestDocumentHasEachRule(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	section, _, _ := strings.Cut(string(text), "\n## Watches") // their rules are simulated instead
+	_, section, _ := strings.Cut(string(text), "\n### Rules of leases")
+	section, _, _ = strings.Cut(section, "\n## Watches") // their rules are simulated instead
 	var documented, all []string
 	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\|").FindAllStringSubmatch(section, -1) {
 		documented = append(documented, m[1])

@@ -8,44 +8,81 @@ import (
 // Rule is the name of one rule of the protocol, or of several, as a bit mask. docs/PROTOCOL.md has a table of them.
 type Rule uint64
 
-// The rules of the caller, of the node, and of the leader.
+// The rules of the caller, of the node, and of the leader. In the examples, A leads, B is behind, and the client C has
+// cached a token that is revoked.
 const (
+	// Without it: the response is delayed. C starts a lease that A considers expired.
 	LeaseFromQuestion Rule = 1 << iota
+	// Without it: C wakes up, and still has its lease.
 	SleepCounts
+	// Without it: A is done once the old lease has expired. C has the new one, and still the token.
 	DropBeforeLease
+	// Without it: A is done, and C still has the token.
 	DropBeforeSeen
+	// Without it: an earlier reading makes an expired lease look valid.
 	ClockAfterCall
+	// Without it: a verification finds the token. C drops it and takes a new lease, which the verification uses.
 	LeaseBeforeVerdict
+	// Without it: C learns of the entry from A. It then follows B, which calls the token valid.
 	EndedRemembered
+	// Without it: A says that any key may have ended. C then follows B, which calls the token valid.
 	OldVerdictsRefused
+	// Without it: B's response makes C drop everything again, and C then caches B's old verdict.
 	NeverBack
+	// Without it: C says goodbye to A, and follows it again. The goodbye arrives late, and A forgets the new
+	// lease.
 	NewID
+	// Without it: C uses a lease for which A no longer waits.
 	LeaseBeforeGoodbye
+	// Without it: C acknowledges a position that the new log has not reached.
 	NewClusterBeginsAnew
+	// Without it: C uses a lease of the old cluster, for which the new one does not wait.
 	VerdictsOfOneCluster
+	// Without it: B calls the token valid. A does not know that C has it.
 	VerdictsOfThisID
+	// Without it: C has moved from B to A, with the token.
 	OthersDropped
 
+	// Without it: B is cut off, and the leader stops waiting for it. C still has B's lease.
 	LeaseWithinAge
+	// Without it: B reads its state, and then applies the entry. The older state now counts as fresh.
 	AgeBeforeState
+	// Without it: the entry is applied between the two reads, so the response has its position but not the key.
 	StateBeforeNames
+	// Without it: B gets the entry in a snapshot and names no key, so C keeps the token.
 	EverythingIfUnknown
+	// Without it: B reads its state, applies the entry, and is done. Then C gets the lease.
 	NotedWithState
+	// Without it: A is done before C has learned of the entry.
 	CallersHold
+	// Without it: the response with the key is delayed, and C uses the previous lease.
 	OldestLeaseHolds
+	// Without it: the lease has expired by A's fast clock, but not by C's slow one.
 	LeaseAndQuarter
+	// Without it: the request was held longer by A's fast clock than by C's slow one.
 	HeldLessAFifth
+	// Without it: A is asked about one Revoke, and has applied the next one too. The leader considers both done.
 	DoneNotApplied
+	// Without it: the restarted node has forgotten its leases, and confirms while C uses one.
 	EarlierRunHolds
+	// Without it: a node restarts, and does not know that it has to wait.
 	MarkedWhileLent
+	// Without it: nobody waits for C.
 	GoodbyeAfterLeases
+	// Without it: the entry is applied between the check and the record, and A is done with it.
 	NotedBeforeLook
+	// Without it: C has moved from B to A, with the token.
 	UnknownIsAny
+	// Without it: A has restarted, and does not know that C has the token.
 	LostIsNew
 
+	// Without it: C follows the leader, and nobody waits for C.
 	LeaderToo
+	// Without it: a Revoke times out. Its retry ends no key, and returns while C has the token.
 	EarlierEntriesCount
+	// Without it: B lists no key of the user, because it lacks the entry or does not support reports.
 	ReportCoversEntry
+	// Without it: B gets the entry in a snapshot, and its report omits the user.
 	UnknownKeyIsAnyUser
 	allRules = iota
 )
