@@ -1,0 +1,169 @@
+//go:build unix
+
+// Package monitoring_test tests deploy/monitoring. The tests that need Prometheus run with "make monitoring-test".
+package monitoring_test
+
+import (
+	"encoding/json"
+	"flag"
+	"image"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/keyquorum/keyquorum/test/e2e"
+)
+
+const folder = "../../deploy/monitoring/"
+
+var withPrometheus = flag.Bool("prometheus", false, "also run the tests that need prometheus and promtool")
+
+func TestMain(m *testing.M) {
+	if flag.Parse(); *withPrometheus {
+		os.Exit(e2e.Main(m))
+	}
+	os.Exit(m.Run())
+}
+
+// program returns the path of one of Prometheus' programs.
+func program(t *testing.T, name string) string {
+	t.Helper()
+	if !*withPrometheus {
+		t.Skip("needs -prometheus")
+	}
+	return e2e.Program(t, name)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	must(t, err)
+	return string(text)
+}
+
+type alert struct {
+	Alert, Expr, For    string
+	Labels, Annotations map[string]string
+}
+
+func readAlerts(t *testing.T) (all []alert) {
+	t.Helper()
+	var file struct{ Groups []struct{ Rules []alert } }
+	must(t, yaml.Unmarshal([]byte(read(t, folder+"alerts.yml")), &file))
+	for _, group := range file.Groups {
+		all = append(all, group.Rules...)
+	}
+	if len(all) == 0 {
+		t.Fatal("there are no alerts")
+	}
+	return all
+}
+
+type dashboard struct {
+	Templating struct {
+		List []struct {
+			Name, Type, Query string
+			Multi             bool
+		}
+	}
+	Panels []struct {
+		ID          int
+		Type, Title string
+		GridPos     struct{ X, Y, W, H int }
+		Datasource  struct{ UID string }
+		Targets     []struct{ Expr, LegendFormat string }
+	}
+}
+
+func readDashboard(t *testing.T) (d dashboard) {
+	t.Helper()
+	must(t, json.Unmarshal([]byte(read(t, folder+"dashboard.json")), &d))
+	if len(d.Panels) == 0 {
+		t.Fatal("there are no panels")
+	}
+	return d
+}
+
+// selector matches a metric with its label matchers.
+var selector = regexp.MustCompile(`(keyquorum_\w+)(\{[^}]*\})?`)
+
+// selectors returns those of all alerts and panels.
+func selectors(t *testing.T) (all []string) {
+	t.Helper()
+	for _, a := range readAlerts(t) {
+		all = append(all, selector.FindAllString(a.Expr, -1)...)
+	}
+	for _, panel := range readDashboard(t).Panels {
+		for _, target := range panel.Targets {
+			all = append(all, selector.FindAllString(target.Expr, -1)...)
+		}
+	}
+	return all
+}
+
+func TestEveryMetricIsInTheReference(t *testing.T) {
+	reference := read(t, "../../docs/METRICS.md")
+	for _, s := range selectors(t) {
+		name, _, _ := strings.Cut(s, "{")
+		row := "| `" + name + "` |"
+		if histogram, ok := strings.CutSuffix(name, "_bucket"); ok {
+			row = "| `" + histogram + "` | histogram |"
+		}
+		if !strings.Contains(reference, row) {
+			t.Errorf("%s is not in docs/METRICS.md", name)
+		}
+	}
+}
+
+func TestEveryAlertLinksToItsRunbook(t *testing.T) {
+	const page = "https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#"
+	var links []string
+	punctuation := regexp.MustCompile(`[^\w -]`)
+	for line := range strings.Lines(read(t, "../../docs/OPERATIONS.md")) {
+		if strings.HasPrefix(line, "##") {
+			title := strings.TrimSpace(punctuation.ReplaceAllString(strings.ToLower(line), ""))
+			links = append(links, page+strings.ReplaceAll(title, " ", "-"))
+		}
+	}
+	for _, a := range readAlerts(t) {
+		if link := a.Annotations["runbook_url"]; !slices.Contains(links, link) {
+			t.Errorf("%s links to %q, which is no section of docs/OPERATIONS.md", a.Alert, link)
+		}
+		if a.Annotations["summary"] == "" || a.Annotations["description"] == "" ||
+			!slices.Contains([]string{"critical", "warning", "info"}, a.Labels["severity"]) {
+			t.Errorf("%s needs a summary, a description and a severity", a.Alert)
+		}
+	}
+}
+
+func TestPanelsFitTheGridAndUseTheChosenDataSource(t *testing.T) {
+	const columns = 24
+	placed := map[int]image.Rectangle{}
+	for _, panel := range readDashboard(t).Panels {
+		at := panel.GridPos
+		box := image.Rect(at.X, at.Y, at.X+at.W, at.Y+at.H)
+		for id, other := range placed {
+			if id == panel.ID || box.Overlaps(other) {
+				t.Errorf("%s has the id or the place of panel %d", panel.Title, id)
+			}
+		}
+		placed[panel.ID] = box
+		if box.Empty() || box.Max.X > columns {
+			t.Errorf("%s is at %v", panel.Title, box)
+		}
+		if panel.Type != "row" && (panel.Datasource.UID != "${datasource}" || len(panel.Targets) == 0) {
+			t.Errorf("%s needs a query to ${datasource}", panel.Title)
+		}
+	}
+}
