@@ -1,0 +1,40 @@
+{{- with $issuer := .Values.certManager.issuerRef }}
+{{- $_ := required "certManager.issuerRef.name: name an Issuer or a ClusterIssuer" $issuer.name }}
+{{- $name := $.Release.Name }}
+{{- $service := printf "%s.%s.svc" $name $.Release.Namespace }}
+{{- $holders := list (dict "id" "operator" "roles" (list "operator" "issuer" "verifier" "auditor")) }}
+{{- if $.Values.gateway.enabled }}
+{{- $holders = append $holders (dict "id" "gateway" "roles" $.Values.gateway.roles) }}
+{{- end }}
+{{- range until (int $.Values.nodes.replicas) }}
+{{- $holders = append $holders (dict "id" (toString .) "roles" (list "node")) }}
+{{- end }}
+{{- range $holders }}
+{{- $holder := print $name "-" .id }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {{- include "keyquorum.metadata" (list $ (print "-" .id)) | nindent 2 }}
+spec:
+  secretName: {{ $holder }}-tls
+  issuerRef: {{ toJson $issuer }}
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always}
+  uris:
+    {{- range .roles }}
+    - keyquorum://{{ . }}/{{ $holder }}
+    {{- end }}
+  {{- if has "node" .roles }}
+  usages: [digital signature, client auth, server auth]
+  dnsNames:
+    - {{ $holder }}.{{ include "keyquorum.domain" $ }}
+    - {{ $service }}
+    - {{ $service }}.{{ $.Values.clusterDomain }}
+    - localhost # for kubectl port-forward
+  {{- else }}
+  usages: [digital signature, client auth]
+  # Nodes see a renewal only when the client connects again. They do not warn of certificates as short as this.
+  duration: 168h
+  renewBefore: 120h
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,77 @@
+{{- if .Values.gateway.enabled }}
+{{- $gateway := .Values.gateway }}
+{{- $labels := include "keyquorum.labels" (list . "gateway") }}
+{{- $metadata := include "keyquorum.metadata" (list . "gateway" "-gateway") }}
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{- $metadata | nindent 2 }}
+spec:
+  replicas: {{ $gateway.replicas }}
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- $labels | nindent 8 }}
+    spec:
+      {{- include "keyquorum.pod" . | nindent 6 }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- $labels | nindent 14 }}
+      containers:
+        - name: keyquorum
+          {{- include "keyquorum.container" . | nindent 10 }}
+          args:
+            - gateway
+            - --listen=0.0.0.0:7480
+            - --listen-beyond-loopback
+            - --probe-listen=0.0.0.0:7403
+            {{- if $gateway.rules }}
+            - --rules=/rules/rules.yaml
+            {{- end }}
+            {{- range $gateway.args }}
+            - {{ quote . }}
+            {{- end }}
+          env: {{- include "keyquorum.clientEnv" . | nindent 12 }}
+          ports:
+            - {name: http, containerPort: 7480}
+            - {name: probes, containerPort: 7403}
+          {{- include "keyquorum.probes" . | nindent 10 }}
+          lifecycle: # proxies send requests until they have learnt that the pod is ending
+            preStop:
+              sleep: {seconds: 5}
+          resources: {{ toJson $gateway.resources }}
+          volumeMounts:
+            - {name: tls, mountPath: /tls, readOnly: true}
+            - {name: rules, mountPath: /rules, readOnly: true}
+      volumes:
+        - name: tls
+          secret: {secretName: {{ .Release.Name }}-gateway-tls, defaultMode: 0440}
+        - name: rules
+          configMap: {name: {{ .Release.Name }}-gateway}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- $metadata | nindent 2 }}
+data:
+  rules.yaml: {{ dict "rules" $gateway.rules | toYaml | quote }}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- $metadata | nindent 2 }}
+spec:
+  selector: {{- $labels | nindent 4 }}
+  ports:
+    - {name: http, port: 7480, targetPort: http}
+    - {name: probes, port: 7403, targetPort: probes}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- $metadata | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+{{- end }}
