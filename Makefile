@@ -9,6 +9,7 @@ MAKEFLAGS   += --no-builtin-rules --warn-undefined-variables
 GO       ?= go
 FUZZTIME ?= 20000x
 BENCH    ?= .
+ARGS     ?=
 PKGS     ?= ./...
 SEEDS    ?= 500
 FROM     ?= 1
@@ -25,7 +26,7 @@ WASI_PKGS := ./fsm/... ./node/... ./rpc/... ./client/...
 # Where generated code is, and nothing else.
 GENERATED := rpc/gen internal/legacy/api/oldpb internal/legacy/migrate/logpb fsm/testdata/log.binpb
 # The released commit that `make compat` compares with, and where it is checked out.
-RELEASED  ?= 69070c3
+RELEASED  ?= 59e7691
 RELEASES  := $(CURDIR)/bin/_released
 OLD       := $(RELEASES)/$(RELEASED)
 MODULE    := github.com/keyquorum/keyquorum
@@ -59,13 +60,14 @@ build: ## Build bin/keyquorum, a static binary
 demo: ## Run the demo: three nodes in one process, told step by step
 	$(GO) run ./cmd/keyquorum demo
 
+# The image's folders, from which a new volume takes its owner and mode.
+VOLUMES := volumes/{data,secrets,operator,setup/{root,node1,node2,node3,operator,gateway}}
+
 .PHONY: image-files
 image-files: build ## Lay out in bin/image what goes into the image
 	rm -rf bin/image
 	install -D bin/keyquorum bin/image/keyquorum
-	# What a new volume takes its owner and mode from.
-	install -d -m 0700 bin/image/volumes/{data,secrets,operator}
-	install -d -m 0700 bin/image/volumes/setup/{root,node1,node2,node3,operator,gateway}
+	install -d -m 0700 bin/image/$(VOLUMES)
 
 .PHONY: image
 image: image-files ## Build IMAGE, of the binary that this machine built
@@ -94,6 +96,38 @@ down-volumes: ## End them and delete what they keep, the master keyring included
 clean: ## Remove bin/, the built tools included
 	rm -rf bin
 
+##@ Release
+
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
+# The time of every file in a release.
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --no-show-signature --format=%ct 2>/dev/null || echo 315532800)
+STAGE := bin/_stage
+
+# $(call static,COMMAND) compiles as `make build` does, to share its cache, but without git's state or local GOFLAGS.
+static = CGO_ENABLED=0 GOFLAGS=-buildvcs=false $(GO) $(1) -trimpath
+
+.PHONY: release
+release: ## Build archives, packages, images, SBOMs and checksums for PLATFORMS in bin/release: docs/INSTALL.md
+	rm -rf $(STAGE) bin/release
+	install -d $(STAGE)/completions $(STAGE)/$(VOLUMES)
+	for platform in $(PLATFORMS); do \
+	  GOOS=$${platform%/*} GOARCH=$${platform#*/} $(call static,build) \
+	    -ldflags '-s -w -X main.version=$(VERSION)' -o $(STAGE)/$$platform/ ./cmd/keyquorum; \
+	done
+	for shell in bash fish zsh; do $(call static,run) ./cmd/keyquorum completion $$shell >$(STAGE)/completions/$$shell; done
+	cd deploy/release && $(call static,build) -o ../../$(STAGE)/release .
+	$(STAGE)/release -version '$(VERSION)' -epoch $(SOURCE_DATE_EPOCH) -stage $(STAGE) -out bin/release $(PLATFORMS)
+
+.PHONY: release-test
+release-test: $(GOLANGCI) ## Build a release twice, install it, and use it; needs root, docker, rpm and systemd-analyze
+	cd deploy/release && export CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' && \
+	  $(GO) mod tidy -diff && $(GO) test -vet off . && $(GOLANGCI) run --allow-parallel-runners .
+	test/release/run
+
+.PHONY: vulncheck
+vulncheck: ## Look for known vulnerabilities in the command and the client; needs Go's online database
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/... ./client/...
+
 ##@ Test
 
 .PHONY: test
@@ -111,6 +145,12 @@ compose-test: ## Test docker-compose.yml with real containers; needs docker
 	$(MAKE) --no-print-directory image IMAGE=keyquorum-test
 	COMPOSE='$(COMPOSE)' KEYQUORUM_IMAGE=keyquorum-test $(GO) test -tags compose -count 1 -v -timeout 15m ./test/compose
 
+.PHONY: helm-test
+helm-test: $(GOLANGCI) ## Render the Helm chart, and run its pods as containers; needs docker and root
+	$(MAKE) --no-print-directory image IMAGE=keyquorum-helm:test
+	cd test/helm && $(GO) mod tidy -diff && $(GO) test -vet off -count 1 -v -timeout 20m -image keyquorum-helm:test && \
+	  $(GOLANGCI) run --allow-parallel-runners .
+
 .PHONY: chaos-files
 chaos-files: image-files ## Build the program that runs chaos tests, for its image
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/image/chaos ./test/chaos
@@ -125,10 +165,10 @@ await_chaos = while [[ -n "$$(docker ps --quiet --filter label=keyquorum.chaos.c
 SCENARIO ?=
 upgrading = $(filter upgrade,$(SCENARIO))
 
-# What test/chaos/upgrade.yml mounts. All nodes begin with the released build.
+# What test/chaos/upgrade.yml mounts. All nodes begin with the released build of format 1.
 .PHONY: chaos-builds
-chaos-builds: build $(OLD)/bin/keyquorum
-	install -D $(OLD)/bin/keyquorum bin/_builds/old
+chaos-builds: build $(RELEASES)/69070c3/bin/keyquorum
+	install -D $(RELEASES)/69070c3/bin/keyquorum bin/_builds/old
 	install -D bin/keyquorum bin/_builds/new
 	for node in node{1..5} replica; do install -d bin/_builds/$$node; ln -sf ../old bin/_builds/$$node/keyquorum; done
 
@@ -141,15 +181,19 @@ chaos: chaos-image $(if $(upgrading),chaos-builds) ## Break a cluster in contain
 	$(await_chaos); exit $$status
 
 .PHONY: browser-test
-browser-test: ## Use the example, a site with subdomains and a chaos report in BROWSER; needs nginx and python3
+browser-test: ## Use the console, the example, a site with subdomains and a chaos report in BROWSER; needs nginx and python3
 	KEYQUORUM_BROWSER='$(BROWSER)' $(GO) test -count=1 -timeout 10m -v ./test/browser
 
 .PHONY: gateway-test
 gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configured by docs/proxies
 	$(GO) test -count 1 -timeout 15m ./test/gateways -full $(if $(PATIENT),-patient)
 
+.PHONY: monitoring-test
+monitoring-test: ## Test the alerts, and the dashboard's queries against a real cluster; needs prometheus
+	$(GO) test -count 1 -timeout 15m ./test/monitoring -prometheus
+
 .PHONY: integrations
-integrations: $(GOLANGCI) ## Test and lint the examples for chi and grpc-go, which are a module of their own
+integrations: $(GOLANGCI) ## Test and lint the examples in docs/integrations, which are a module of their own
 	cd docs/integrations && $(GO) mod tidy -diff && $(GO) vet ./... && $(GO) test ./... && $(GOLANGCI) run ./...
 
 .PHONY: cluster-test
@@ -184,9 +228,12 @@ planted: ## Plant each known fault in the code, and see which check catches it; 
 	$(GO) test -c -overlay bin/_planted/overlay.json -o bin/_planted/ ./client ./node/consensus/raftnet ./node/freshness ./node/leases ./test/cluster
 	$(GO) test -tags planted -overlay bin/_planted/overlay.json -count 1 -v -timeout 30m -run 'TestPlanted$$' ./test/planted
 
-.PHONY: million
-million: ## Measure a million users on three nodes, which takes minutes and 2 GB of memory
-	$(GO) test -count 1 -v -timeout 60m -run Million ./test/e2e -users 1000000
+SESSIONS ?= 100000,1000000,10000000
+
+.PHONY: scale million
+scale: ## Measure three nodes with up to ten million sessions; takes minutes, 10 GB of memory and 15 GB of disk
+	$(GO) test -count 1 -v -timeout 60m -run 'TestScale$$' ./test/e2e -sessions $(SESSIONS)
+million: scale
 
 .PHONY: model
 model: ## Explore the model of the protocol deeper than the tests do; takes minutes and 8 GB of memory
@@ -199,6 +246,15 @@ fuzz: ## Run each fuzz target FUZZTIME (20000x: inputs; 30s: a time)
 .PHONY: bench
 bench: ## Run the benchmarks of PKGS that match BENCH
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(PKGS)
+
+.PHONY: compare
+compare: ## Compare with Redis and etcd, and write docs/PERFORMANCE.md; one row: ARGS='-rows issue-64 -tls off'
+	cd test/compare && $(GO) test -count 1 -v -timeout 30m -run TestCompare -docs ../../docs $(ARGS)
+
+.PHONY: compare-check
+compare-check: $(GOLANGCI) ## Lint the comparison, which is a module of its own, and run it at a tiny size
+	cd test/compare && $(GO) mod tidy -diff && $(GO) vet . && $(GOLANGCI) run --allow-parallel-runners . && \
+	  $(GO) test -count 1 -timeout 20m -tokens 300 -turns 1 -turn 20ms -patient
 
 .PHONY: cover
 cover: ## Measure what the tests cover: bin/cover.html
@@ -264,8 +320,13 @@ generate = PATH="$(TOOLS):$$PATH" $(BUF) generate rpc/proto --output $(1) && \
 	$(BUF) build fsm/proto --as-file-descriptor-set --exclude-source-info --output $(1)/fsm/testdata/log.binpb
 
 .PHONY: generate
-generate: $(BUF) $(PLUGINS) ## Generate code from the protos
+generate: $(BUF) $(PLUGINS) ## Generate code from the protos, and then the reference
 	$(call generate,.)
+	$(MAKE) --no-print-directory reference
+
+.PHONY: reference
+reference: ## Generate docs/SETTINGS.md and docs/METRICS.md from the code
+	$(GO) test -count 1 -run TestReference ./cmd/keyquorum -write-reference
 
 .PHONY: generate-check
 generate-check: $(BUF) $(PLUGINS) ## Fail if the generated code is not current
@@ -294,8 +355,8 @@ lifecycle: releases ## Start, upgrade, migrate and recover clusters of real proc
 	KEYQUORUM_RELEASES=$(RELEASES) $(GO) test -tags lifecycle -count 1 -v -timeout 15m ./test/lifecycle
 
 .PHONY: compat
-compat: api-breaking proto-breaking build ## Fail if a released Go name, proto field, flag, variable or metric is gone
-	$(GO) test -tags compat -count 1 -v ./test/compat -released $(OLD)
+compat: api-breaking proto-breaking build releases ## Fail if a released Go name, proto field, flag, variable or metric is gone
+	$(GO) test -tags compat -count 1 -v ./test/compat -released $(OLD) -format1 $(RELEASES)/69070c3
 
 # apidiff exits with 0 whatever it finds. The variables are those of `make build`, to share its compiled packages.
 apidiff = CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' $(APIDIFF) -m
