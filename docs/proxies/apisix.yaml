@@ -1,5 +1,8 @@
 # conf/apisix.yaml for APISIX in standalone mode. It needs apisix-config.yaml. Run:
 # keyquorum gateway --rules rules.yaml --url-from x-forwarded-uri --method-from x-forwarded-method
+#
+# Keep forward-auth: the openid-connect plugin caches introspection results until the token expires, so it misses
+# logouts. The cors plugin answers every OPTIONS request itself.
 
 routes:
   - id: shop

@@ -1,5 +1,8 @@
 # Start Envoy with "envoy -c envoy.yaml", and run:
 # keyquorum gateway --rules rules.yaml --url-from path --method-from request
+#
+# Envoy appends the gateway's CORS headers, so the application must not send its own. Envoy's 503 during an outage
+# has no CORS headers.
 
 static_resources:
   listeners:

@@ -1,6 +1,10 @@
 # Set "global-allowed-response-headers: Cache-Control" in the controller's ConfigMap.
 # In a second container of the controller's pod, run:
 # keyquorum gateway --rules rules.yaml --url-from x-original-url --method-from x-original-method
+#
+# The controller sends the gateway's own name as Host, so rules need x-original-url. That URL contains the client's
+# Host header, which can differ from the host that nginx routes by. So do not separate applications by host rules:
+# give each its own gateway. Do not set auth-cache-key, which delays logouts. An outage gives 500.
 
 apiVersion: networking.k8s.io/v1
 kind: Ingress

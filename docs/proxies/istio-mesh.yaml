@@ -1,4 +1,7 @@
 # Add this to Istio's meshConfig before you apply istio.yaml.
+#
+# Keep the namespace in the provider's service. Without it, Istio denies all requests once a second namespace defines
+# the same host.
 extensionProviders:
   - name: keyquorum
     envoyExtAuthzHttp:

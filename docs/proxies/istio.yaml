@@ -1,5 +1,8 @@
 # Needs istio-mesh.yaml. In a second container of the application's pod, run:
 # keyquorum gateway --rules rules.yaml --url-from path --method-from request
+#
+# Istio silently skips the gateway on ports that it treats as TCP, so this file declares the port as HTTP and closes
+# the pod's TCP ports. If the pod already has ALLOW policies, add methods to those instead of applying only-http.
 
 apiVersion: v1
 kind: Service

@@ -1,5 +1,9 @@
-# Declarative configuration for Kong. It needs settings in kong.conf: see ../GATEWAYS.md. Run:
+# Declarative configuration for Kong. Run:
 # keyquorum gateway --rules rules.yaml --url-from x-forwarded-uri --method-from x-forwarded-method
+#
+# The plugin needs network access, so set "untrusted_lua = lax" in kong.conf. Releases without that value, including
+# the open-source ones, need "untrusted_lua_sandbox_requires = resty.http" instead. For large tokens, set
+# "nginx_proxy_proxy_buffer_size = 32k" and "nginx_proxy_proxy_buffers = 4 32k".
 
 _format_version: "3.0"
 services:

@@ -1,4 +1,4 @@
-// Package docs_test runs the code in docs/HTTP.md and docs/GATEWAYS.md, as it stands there, against a cluster.
+// Package docs_test runs the code that docs/HTTP.md and docs/GATEWAYS.md show or link to, against a cluster.
 package docs_test
 
 import (
@@ -69,15 +69,15 @@ func run(t *testing.T, name string, args ...string) string {
 }
 
 func TestGuardsInOtherLanguages(t *testing.T) {
-	for _, c := range []struct{ language, interpreter, flag, call string }{
-		{"python", "python3", "-c", "\nimport sys\nstatus, verdict = guard(sys.argv[1])\nprint(json.dumps([status, verdict and verdict.get('user')]))"},
-		{"js", "node", "-e", "\nguard(process.argv[1]).then(([status, verdict]) => console.log(JSON.stringify([status, verdict && verdict.user || null])))"},
+	for _, c := range []struct{ file, interpreter, flag, call string }{
+		{"guard.py", "python3", "-c", "\nimport sys\nstatus, verdict = guard(sys.argv[1])\nprint(json.dumps([status, verdict and verdict.get('user')]))"},
+		{"guard.js", "node", "-e", "\nguard(process.argv[1]).then(([status, verdict]) => console.log(JSON.stringify([status, verdict && verdict.user || null])))"},
 	} {
-		t.Run(c.language, func(t *testing.T) {
+		t.Run(c.file, func(t *testing.T) {
 			e2e.Program(t, c.interpreter)
-			code := blocks(t, "HTTP.md", c.language)
-			if len(code) != 1 {
-				t.Fatalf("the page has %d blocks of %s", len(code), c.language)
+			code, err := os.ReadFile("../../docs/guards/" + c.file)
+			if err != nil {
+				t.Fatal(err)
 			}
 			cluster := clienttest.New(t)
 			withTLS(t, cluster)
@@ -86,7 +86,7 @@ func TestGuardsInOtherLanguages(t *testing.T) {
 				t.Fatal(err)
 			}
 			expect := func(what, token, want string) {
-				lines := strings.Split(run(t, c.interpreter, c.flag, code[0]+c.call, token), "\n") // errors first
+				lines := strings.Split(run(t, c.interpreter, c.flag, string(code)+c.call, token), "\n") // errors first
 				got := strings.ReplaceAll(lines[len(lines)-1], " ", "")
 				if got != want {
 					t.Errorf("%s: got %s, want %s", what, got, want)
@@ -106,7 +106,7 @@ func TestCallsByCurl(t *testing.T) {
 	withTLS(t, clienttest.New(t))
 	function, calls := "", 0
 	var first, answer map[string]any
-	for line := range strings.Lines(strings.Join(blocks(t, "HTTP.md", "sh")[3:], "")) {
+	for line := range strings.Lines(strings.Join(blocks(t, "HTTP.md", "sh")[1:], "")) {
 		switch shown, isAnswer := strings.CutPrefix(line, "# "); {
 		case isAnswer:
 			var want map[string]any
