@@ -195,6 +195,9 @@ func (r *Reach) Look() {
 		r.skip(gap)
 	}
 	r.looked = now
+	if !r.votes {
+		clear(r.ways[heard]) // only voters are asked, so the silence counts from a promotion
+	}
 	r.follow(heard, voters, now)
 	r.follow(requests, voters, now)
 	r.follow(raft, followers, now)

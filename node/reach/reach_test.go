@@ -97,6 +97,21 @@ func TestWhoShouldNotLead(t *testing.T) {
 	}
 }
 
+// Only voters are asked, so the silence before a promotion says nothing about a node's port.
+func TestSilenceCountsFromAPromotion(t *testing.T) {
+	r := newRig(t, "b", "c", "d")
+	r.pass(time.Minute, "", "b c d")
+	r.voters = []string{"a", "b", "c"}
+	r.pass(time.Second, "", "b c")
+	if err := r.CheckInbound(); err != nil {
+		t.Errorf("right after the promotion: %v", err)
+	}
+	r.pass(reach.Timeout, "", "b c")
+	if r.CheckInbound() == nil {
+		t.Error("a voter that nobody has asked since its promotion is reported as reachable")
+	}
+}
+
 func TestAPauseOfTheNodeItselfDoesNotCountAsSilence(t *testing.T) {
 	r := newRig(t, "a", "b", "c")
 	r.pass(10*time.Second, "b c", "b c")
