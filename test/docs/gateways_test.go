@@ -3,13 +3,16 @@
 package docs_test
 
 import (
+	"bufio"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keyquorum/keyquorum/client/clienttest"
 	"github.com/keyquorum/keyquorum/test/e2e"
@@ -72,6 +75,24 @@ func (s site) expect(want, page, form string, cookie *http.Cookie) {
 	}
 }
 
+// announceLongForm expects a form of 1 MiB to be refused by its length. It sends none of the form: a server that closes
+// a connection with unread data resets it, and its response can be lost.
+func (s site) announceLongForm() {
+	s.Helper()
+	conn, err := new(net.Dialer).DialContext(s.Context(), "tcp", strings.TrimPrefix(s.url, "http://"))
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	if _, err := io.WriteString(conn, "POST /login HTTP/1.1\r\nHost: shop\r\nContent-Length: 1048576\r\n\r\n"); err != nil {
+		s.Fatal(err)
+	}
+	if status, err := bufio.NewReader(conn).ReadString('\n'); !strings.Contains(status, " 413 ") {
+		s.Errorf("a form of 1 MiB: %q, %v", status, err)
+	}
+}
+
 func (s site) logIn() (access, refresh *http.Cookie) {
 	s.Helper()
 	answer, set := s.ask("/login", "user=ada&password=lovelace", nil)
@@ -131,9 +152,7 @@ func TestApplicationsInOtherLanguages(t *testing.T) {
 			s.expect("401 Wrong", "/login", "user=ada&password=x", nil)
 			s.expect("303 /login", "/../livez", "", nil) // a page of the gateway that everybody can see
 			site{t, s.url, "cross-site"}.expect("403", "/login", "user=ada&password=lovelace", nil)
-			if answer, _ := s.ask("/login", strings.Repeat("x", 1<<20)+"&user=ada&password=lovelace", nil); strings.HasPrefix(answer, "303") {
-				t.Error("the application reads a form of 1 MiB")
-			}
+			s.announceLongForm()
 
 			phone, refresh := s.logIn()
 			laptop, _ := s.logIn()
