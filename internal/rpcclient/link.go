@@ -241,8 +241,9 @@ func (l *link) read(ctx context.Context, s *stream, accepted chan<- struct{}) er
 		if err != nil {
 			return err
 		}
-		if !l.client.succession.accept(res) { // the client can have moved on since the stream was opened
-			return errSuperseded
+		// The client and the node can both have changed clusters since the stream was opened. A request will tell.
+		if !l.client.succession.accept(res) {
+			return errStreamEnded
 		}
 		s.deliver(msg)
 	}

@@ -160,3 +160,29 @@ func TestTheStreamOfASupersededClusterIsNotBelieved(t *testing.T) {
 		}
 	})
 }
+
+// A node that is emptied for a recovery names no cluster until it has joined the new one.
+func TestAStreamFromBeforeARecoveryFailsNoCall(t *testing.T) {
+	withNodes(t, 1, func(t *testing.T, f *testCluster) {
+		var recovered atomic.Bool
+		streams := new(fakeStreams)
+		f.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+			if recovered.Load() {
+				w.Header().Set("Keyquorum-Cluster", "new,old")
+			}
+			return streams.intercept(w, r)
+		}
+		c := f.client(rpcclient.WithStreams())
+		if settle(t, c) == "n1" {
+			t.Fatal("the client has no stream")
+		}
+		recovered.Store(true)
+		rest(10 * time.Second)
+		if got := verify(t, c).GetKeyId(); got != "n1" {
+			t.Errorf("the verdict is from %q, want one from a request that names its cluster", got)
+		}
+		if settle(t, c) == "n1" {
+			t.Error("the client has no new stream")
+		}
+	})
+}
