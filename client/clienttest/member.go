@@ -1,6 +1,7 @@
 package clienttest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,9 @@ type member struct {
 	clock     *clock
 	// rpcListener and raftListener are for the next start.
 	rpcListener, raftListener net.Listener
+	// holds are idle connections to both ports. The system gives no other listener a port that is in use, so the node
+	// finds its ports free after a stop.
+	holds []net.Conn
 
 	node *node.Node
 	quit context.CancelFunc
@@ -42,29 +46,45 @@ func newMember(name string, clock *clock) *member {
 	}
 }
 
-// listen listens at an address, or at any free port if it is empty.
-func listen(address string) (net.Listener, string, error) {
-	if address == "" {
-		address = "127.0.0.1:0"
-	}
-	l, err := net.Listen("tcp", address)
+// listenAt listens at an address. If that is empty, it takes any free port, and holds it.
+func (m *member) listenAt(address string) (net.Listener, string, error) {
+	l, err := net.Listen("tcp", cmp.Or(address, "127.0.0.1:0"))
 	if err != nil {
 		return nil, "", err
 	}
-	return l, l.Addr().String(), nil
+	if address == "" {
+		err = m.hold(l)
+	}
+	return l, l.Addr().String(), err
 }
 
-func (m *member) listen() (err error) {
-	if m.rpcListener, m.rpc, err = listen(m.rpc); err != nil {
+func (m *member) hold(l net.Listener) error {
+	dialed, err := net.Dial("tcp", l.Addr().String()) //nolint:noctx // it connects to this process
+	if err != nil {
 		return err
 	}
-	m.raftListener, m.raft, err = listen(m.raft)
+	m.holds = append(m.holds, dialed)
+	accepted, err := l.Accept()
+	if err == nil {
+		m.holds = append(m.holds, accepted)
+	}
 	return err
 }
 
-// close closes the listeners that are not in use by a node.
+func (m *member) listen() (err error) {
+	if m.rpcListener, m.rpc, err = m.listenAt(m.rpc); err != nil {
+		return err
+	}
+	m.raftListener, m.raft, err = m.listenAt(m.raft)
+	return err
+}
+
+// close gives up the ports, and closes the listeners that are not in use by a node.
 func (m *member) close() error {
 	var faults []error
+	for _, conn := range m.holds {
+		faults = append(faults, conn.Close())
+	}
 	for _, l := range []net.Listener{m.rpcListener, m.raftListener} {
 		if l != nil {
 			faults = append(faults, l.Close())
