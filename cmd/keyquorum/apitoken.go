@@ -145,13 +145,17 @@ func (c *apiTokenRevokeCommand) revoke(ctx context.Context) (res *v1.RevokeAPITo
 		res, err = c.Client.RevokeAPIToken(ctx, &v1.RevokeAPITokenRequest{Id: c.ID, AndMade: c.AndMade})
 		return err
 	}
-	if !errors.Is(try(), rpcclient.ErrOutcomeUnknown) {
-		return res, err
+	first := try()
+	if !errors.Is(first, rpcclient.ErrOutcomeUnknown) {
+		return res, first
 	}
 	waiting, cancel := context.WithTimeout(ctx, c.Wait())
 	defer cancel()
 	if err = persist(waiting, try); errors.Is(err, rpcclient.ErrUnauthenticated) && c.APITokenID() == c.ID {
 		return &v1.RevokeAPITokenResponse{}, nil
+	}
+	if err != nil && !cli.IsAny(err, rpcclient.ErrNotFound, rpcclient.ErrUnauthenticated) {
+		return nil, first // a later failure does not say whether the first attempt was carried out
 	}
 	return res, err
 }

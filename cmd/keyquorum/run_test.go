@@ -77,6 +77,18 @@ func TestAnUnknownOutcomeNamesTheCommandToCheckWith(t *testing.T) {
 	}
 }
 
+func TestAnOutcomeStaysUnknownIfTheNodeThenGoesAway(t *testing.T) {
+	t.Parallel()
+	s := httptest.NewUnstartedServer(nil)
+	s.Config.Handler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		_ = s.Listener.Close()
+		panic(http.ErrAbortHandler)
+	})
+	s.Start()
+	t.Cleanup(s.Close)
+	wants(t, at(t, s.URL).must(3, "api-token", "revoke", "7", "--timeout", "2s").errors, "outcome unknown: ")
+}
+
 func TestAnAddressWithoutANodeIsExitCode3(t *testing.T) {
 	stranger := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(stranger.Close)
