@@ -139,7 +139,7 @@ func (d *demoCommand) everywhere(ctx context.Context, what string, token string,
 	var answers []string
 	for _, n := range d.nodes {
 		started := time.Now()
-		res, err := n.client.Verify(ctx, &v1.VerifyRequest{Token: token})
+		res, err := insist(ctx, n.client.Verify, &v1.VerifyRequest{Token: token})
 		if err != nil {
 			return err
 		}
@@ -156,8 +156,17 @@ func (d *demoCommand) everywhere(ctx context.Context, what string, token string,
 	return nil
 }
 
-func (d *demoCommand) issue(ctx context.Context, at int, user string, ttl time.Duration) (*v1.IssueResponse, error) {
-	return d.nodes[at].client.Issue(ctx, &v1.IssueRequest{User: user, Ttl: durationpb.New(ttl)})
+// insist repeats a call that got no answer: with the demo's timing, a slow disk is enough for an election.
+func insist[Req, Res any](ctx context.Context, call func(context.Context, *Req) (*Res, error), req *Req) (res *Res, err error) {
+	err = persist(ctx, func() (err error) {
+		res, err = call(ctx, req)
+		return err
+	})
+	return res, err
+}
+
+func tokenFor(user string, ttl time.Duration) *v1.IssueRequest {
+	return &v1.IssueRequest{User: user, Ttl: durationpb.New(ttl)}
 }
 
 func (d *demoCommand) found(ctx context.Context) error {
@@ -167,7 +176,7 @@ func (d *demoCommand) found(ctx context.Context) error {
 		}
 	}
 	started := time.Now()
-	if _, err := d.nodes[0].client.Init(ctx, &v1.InitRequest{}); err != nil {
+	if _, err := insist(ctx, d.nodes[0].client.Init, &v1.InitRequest{}); err != nil {
 		return err
 	}
 	for _, n := range d.nodes {
@@ -188,10 +197,10 @@ func (d *demoCommand) found(ctx context.Context) error {
 
 func (d *demoCommand) logIn(ctx context.Context) (err error) {
 	d.say("The application has checked their passwords, which Keyquorum never sees. It asks %s for tokens.", d.nodes[2].Name())
-	if d.ada, err = d.issue(ctx, 2, "ada", 3*time.Second); err != nil {
+	if d.bob, err = insist(ctx, d.nodes[2].client.Issue, tokenFor("bob", time.Hour)); err != nil {
 		return err
 	}
-	if d.bob, err = d.issue(ctx, 2, "bob", time.Hour); err != nil {
+	if d.ada, err = insist(ctx, d.nodes[2].client.Issue, tokenFor("ada", 3*time.Second)); err != nil {
 		return err
 	}
 	d.say("  ada  valid for 3 s, signed with her new key %s", d.ada.GetKeyId())
@@ -228,7 +237,7 @@ func (d *demoCommand) expire(ctx context.Context) error {
 	d.say("Her new key is %s. All nodes have it %s after the expiry.", key, since(expiry))
 	err := d.everywhere(ctx, "The old token", old.GetToken(), v1.VerifyResponse_EXPIRED)
 	if err == nil {
-		d.ada, err = d.issue(ctx, 0, "ada", time.Hour)
+		d.ada, err = insist(ctx, d.nodes[0].client.Issue, tokenFor("ada", time.Hour))
 	}
 	if err != nil {
 		return err
@@ -238,7 +247,7 @@ func (d *demoCommand) expire(ctx context.Context) error {
 
 func (d *demoCommand) revoke(ctx context.Context) error {
 	started := time.Now()
-	if _, err := d.nodes[1].client.Revoke(ctx, &v1.RevokeRequest{User: "ada"}); err != nil {
+	if _, err := insist(ctx, d.nodes[1].client.Revoke, &v1.RevokeRequest{User: "ada"}); err != nil {
 		return err
 	}
 	d.say("Revoked at %s, in %s.", d.nodes[1].Name(), since(started))
@@ -267,7 +276,7 @@ func (d *demoCommand) killLeader(ctx context.Context) error {
 			verified++
 		}
 		attempt, cancel := context.WithTimeout(ctx, 250*time.Millisecond)
-		d.ada, err = d.issue(attempt, 0, "ada", time.Hour)
+		d.ada, err = d.nodes[0].client.Issue(attempt, tokenFor("ada", time.Hour))
 		cancel()
 	}
 	d.say("Issuing works again after %s. Verifying never stopped: %d of %d verifications succeeded meanwhile.", since(died), verified, verified)

@@ -45,21 +45,17 @@ type demoDevice struct{ access, refresh string }
 
 func (d *demoCommand) refresh(ctx context.Context, devices ...*demoDevice) error {
 	for _, device := range devices {
-		if err := persist(ctx, func() error {
-			res, err := d.nodes[0].client.Refresh(ctx, &v1.RefreshRequest{RefreshToken: device.refresh})
-			if err == nil {
-				*device = demoDevice{res.GetToken(), cmp.Or(res.GetRefreshToken(), device.refresh)}
-			}
-			return err
-		}); err != nil {
+		res, err := insist(ctx, d.nodes[0].client.Refresh, &v1.RefreshRequest{RefreshToken: device.refresh})
+		if err != nil {
 			return err
 		}
+		*device = demoDevice{res.GetToken(), cmp.Or(res.GetRefreshToken(), device.refresh)}
 	}
 	return nil
 }
 
 func (d *demoCommand) copyRefreshToken(ctx context.Context) error {
-	login, err := d.nodes[0].client.Login(ctx, &v1.LoginRequest{User: "bob", Session: "phone"})
+	login, err := insist(ctx, d.nodes[0].client.Login, &v1.LoginRequest{User: "bob", Session: "phone"})
 	if err != nil {
 		return err
 	}
