@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -17,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
 const (
@@ -59,8 +60,8 @@ func deploy(t *testing.T) *deployment {
 	d.file, d.keyquorum = d.path("docker-compose.yml"), d.path("bin/keyquorum")
 	d.compose = append(strings.Fields(required(t, "COMPOSE")), "-p", project, "-f", d.file)
 	for i, node := range nodes {
-		port := freePort(t)
-		d.addresses[node] = "127.0.0.1:" + port
+		d.addresses[node] = e2e.FreeAddress("127.0.0.1")
+		_, port, _ := strings.Cut(d.addresses[node], ":")
 		d.env = append(d.env, fmt.Sprintf("NODE%d_PORT=%s", i+1, port))
 	}
 	d.clean()
@@ -83,20 +84,6 @@ func (d *deployment) path(name string) string {
 		d.Fatal(err)
 	}
 	return path
-}
-
-// freePort returns an unused port.
-func freePort(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	_, port, err := net.SplitHostPort(l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return port
 }
 
 // clean removes everything with the project's name, also after an interrupt.

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"sync"
+	"syscall"
 )
 
 // The ports are below the range that systems use for outgoing connections, so that no other process gets a node's port by
@@ -22,7 +24,22 @@ var ports struct {
 	given map[int]bool
 }
 
-// FreeAddress returns a HOST:PORT that is unused by TCP and UDP. It returns each port only once.
+// reservations is shared by all test processes of this user. Each locks one byte for each of its ports until it ends.
+var reservations = sync.OnceValues(func() (*os.File, error) {
+	return os.OpenFile(fmt.Sprint("/tmp/keyquorum-test-ports-", os.Getuid()), os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
+})
+
+// reserve reports whether no other test process has the port. Without the file, it cannot know of any.
+func reserve(port int) bool {
+	f, err := reservations()
+	if err != nil {
+		return true
+	}
+	err = syscall.FcntlFlock(f.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_WRLCK, Start: int64(port), Len: 1})
+	return !errors.Is(err, syscall.EAGAIN) && !errors.Is(err, syscall.EACCES)
+}
+
+// FreeAddress returns a HOST:PORT that is unused by TCP and UDP. No test that runs at the same time gets the same port.
 func FreeAddress(host string) string {
 	ports.mu.Lock()
 	defer ports.mu.Unlock()
@@ -32,7 +49,7 @@ func FreeAddress(host string) string {
 	for {
 		port := firstPort + rand.IntN(portCount)
 		address := net.JoinHostPort(host, fmt.Sprint(port))
-		if !ports.given[port] && free(address) {
+		if !ports.given[port] && reserve(port) && free(address) {
 			ports.given[port] = true
 			return address
 		}
