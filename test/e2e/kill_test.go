@@ -66,7 +66,7 @@ func TestNothingIsLostWhenLeadersAreKilledUnderLoad(t *testing.T) {
 		t.Errorf("writes stopped for %s, want %s at the most", longest, outageMax)
 	}
 	if p95 := e2e.Quantile(outages, 0.95); len(outages) >= 20 && p95 > outageP95 {
-		t.Errorf("in one case of twenty writes stopped for %s, want %s at the most", p95, outageP95)
+		t.Errorf("at p95 writes stopped for %s, want %s at the most", p95, outageP95)
 	}
 }
 

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"testing"
@@ -125,7 +126,7 @@ func Spread(took []time.Duration) string {
 	return fmt.Sprintf("%6d: p50 %s, p99 %s, max %s", len(took), at(0.5), at(0.99), at(1))
 }
 
-// Quantile returns the quantile q of sorted durations.
+// Quantile returns the quantile q of sorted durations, by nearest rank.
 func Quantile(sorted []time.Duration, q float64) time.Duration {
-	return sorted[min(len(sorted)-1, int(q*float64(len(sorted))))]
+	return sorted[max(0, int(math.Ceil(q*float64(len(sorted))))-1)]
 }
