@@ -56,13 +56,14 @@ func logIn(ctx context.Context, api *rpcclient.Client, user string) (token strin
 func crashLoop(ctx context.Context, t target) (effect, error) {
 	var crashes int
 	var failed error
-	stop := during(ctx, func(ctx context.Context) func() {
+	stop := during(ctx, func(fault context.Context) func() {
 		var loop sync.WaitGroup
 		loop.Go(func() {
-			for failed = t.crash(ctx); failed == nil; failed = t.crash(ctx) {
+			// The first crash is the proof, so it may outlast the fault.
+			for failed = t.crash(ctx); failed == nil; failed = t.crash(fault) {
 				crashes++
 			}
-			if ctx.Err() != nil {
+			if ctx.Err() != nil || crashes > 0 && fault.Err() != nil {
 				failed = nil
 			}
 		})

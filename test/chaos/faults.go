@@ -229,6 +229,9 @@ func wrongClock(what, flag string) func(context.Context, target) (effect, error)
 		}
 		return effect{what, func(ctx context.Context) (string, error) {
 			proof := t.clockProof()
+			for end := time.Now().Add(longEnough); proof == "" && time.Now().Before(end) && pause(ctx, steady) == nil; {
+				proof = t.clockProof() // one request for the status can time out
+			}
 			_, err := e.end(ctx)
 			return proof, err
 		}}, nil
