@@ -197,11 +197,14 @@ func TestARequestTimesOut(t *testing.T) {
 }
 
 func TestTheOutcomeOfAWriteThatTimesOutIsUnknown(t *testing.T) {
-	s := serve(t, nil)
-	s.node.do = func(ctx context.Context) { <-ctx.Done(); s.node.fail = errors.Join(ctx.Err(), fault.ErrOutcomeUnknown) }
-	if f := s.post(t, revoke, `{"user":"ada"}`, "Connect-Timeout-Ms: 1").failure(t); f.Code != "unknown" || f.detail(t, "OutcomeUnknown") == nil {
-		t.Errorf("got %+v", f)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		node := &fakeNode{}
+		node.do = func(ctx context.Context) { <-ctx.Done(); node.fail = errors.Join(ctx.Err(), fault.ErrOutcomeUnknown) }
+		f := serveOnce(t, rpc.NewHandler(configOf(node)), revoke, `{"user":"ada"}`).failure(t)
+		if f.Code != "unknown" || f.detail(t, "OutcomeUnknown") == nil {
+			t.Errorf("got %+v", f)
+		}
+	})
 }
 
 // These requests violate their protocol. They are refused before connect refuses them, since connect's errors have no request id.

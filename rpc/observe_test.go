@@ -250,7 +250,7 @@ func TestMetrics(t *testing.T) {
 	s.post(t, verifyBatch, `{"tokens":["x","y","z"]}`)
 	s.post(t, issue, `{"user":""}`)
 	s.post(t, issue, `{"subjekt":""}`)
-	s.post(t, issue, strings.Repeat("x", 1<<20))
+	s.post(t, issue, strings.Repeat("x", 64<<10+1))
 	s.node.fail = fault.ErrNoLeader
 	s.post(t, issue, `{"user":"ada"}`)
 	text := s.send(t, http.MethodGet, "/metrics", http.NoBody).body

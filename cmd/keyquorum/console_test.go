@@ -198,8 +198,7 @@ func TestConsoleWorksWithoutAQuorum(t *testing.T) {
 	cluster := clienttest.NewCluster(t, 3)
 	addrs, leader := cluster.Addrs(), cluster.Leader()
 	sh := at(t, addrs[leader])
-	sh.env["KEYQUORUM_TIMEOUT"] = "2m"
-	raw := sh.must(0, "issue", "ada", "--session", "phone").out
+	raw := sh.answered(0, "issue", "ada", "--session", "phone").out
 	u := openConsole(t, "--addr", addrs[(leader+1)%3])
 	u.await(".", "Healthy writes survive the loss of any 1 of the 3 voters")
 

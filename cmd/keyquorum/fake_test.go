@@ -277,7 +277,11 @@ func (s *shell) session(stdout, stderr io.Writer) *cli.Session {
 // must runs a command, checks its exit code, and returns its output.
 func (s *shell) must(code int, args ...string) result {
 	s.t.Helper()
-	r := s.run(args...)
+	return s.exited(code, s.run(args...), args)
+}
+
+func (s *shell) exited(code int, r result, args []string) result {
+	s.t.Helper()
 	if r.code != code {
 		s.t.Fatalf("keyquorum %s: exit %d, want %d\nstdout: %s\nstderr: %s", strings.Join(args, " "), r.code, code, r.out, r.errors)
 	}

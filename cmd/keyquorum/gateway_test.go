@@ -15,6 +15,9 @@ import (
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
+// gatewayEnv keeps a gateway from lowering GOMAXPROCS for all tests.
+func gatewayEnv(name string) (string, bool) { return "1", name == "GOMAXPROCS" }
+
 func TestTheGatewayDeletesNoFileThatIsNotASocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "shop.token")
 	if err := os.WriteFile(path, []byte("text"), 0o600); err != nil {
@@ -22,7 +25,7 @@ func TestTheGatewayDeletesNoFileThatIsNotASocket(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
 	defer cancel()
-	if code := run(ctx, []string{"gateway", "--listen", "unix:" + path}, nil, io.Discard, io.Discard, noEnv); code == 0 {
+	if code := run(ctx, []string{"gateway", "--listen", "unix:" + path}, nil, io.Discard, io.Discard, gatewayEnv); code == 0 {
 		t.Error("exit 0")
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "text" {
@@ -44,7 +47,7 @@ func startGateway(t *testing.T, node string) (connect func(request string) net.C
 	var errs bytes.Buffer
 	code := make(chan int, 1)
 	go func() {
-		code <- run(ctx, []string{"gateway", "--listen", "unix:" + path, "--addr", node}, nil, io.Discard, &errs, noEnv)
+		code <- run(ctx, []string{"gateway", "--listen", "unix:" + path, "--addr", node}, nil, io.Discard, &errs, gatewayEnv)
 	}()
 	connect = func(request string) (conn net.Conn) {
 		e2e.Await(t, "the gateway to listen", func() bool {
@@ -104,7 +107,7 @@ func TestTheGatewaysSecretMustBeASecret(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
 	defer cancel()
 	var errs bytes.Buffer
-	if code := run(ctx, []string{"gateway", "--listen", "127.0.0.1:0", "--secret-file", path}, nil, io.Discard, &errs, noEnv); code == 0 || !strings.Contains(errs.String(), "chmod 600") {
+	if code := run(ctx, []string{"gateway", "--listen", "127.0.0.1:0", "--secret-file", path}, nil, io.Discard, &errs, gatewayEnv); code == 0 || !strings.Contains(errs.String(), "chmod 600") {
 		t.Errorf("exit %d: %s", code, errs.String())
 	}
 }

@@ -59,7 +59,7 @@ func TestGatewaySettingsAreExplainedOffline(t *testing.T) {
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
 		var out strings.Builder
-		code := run(ctx, args(c.line), nil, &out, &out, noEnv)
+		code := run(ctx, args(c.line), nil, &out, &out, gatewayEnv)
 		if code != c.code || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%s: exit %d: %s", c.line, code, &out)
 		}
@@ -103,7 +103,7 @@ func TestTheGatewaysFlagsHaveTheirEffect(t *testing.T) {
 		code <- run(ctx, args("gateway --addr "+cluster.Addrs()[0]+" --listen "+at+" --probe-listen "+probes+`
 --listen-beyond-loopback --rules @a --rules @b --url-from path --method-from request --json
 --cookie-domain shop.example --cookie-path /app --cookie-same-site strict --secret-file @secret
---cors-origin https://App.example/`), nil, io.Discard, &log, noEnv)
+--cors-origin https://App.example/`), nil, io.Discard, &log, gatewayEnv)
 	}()
 	e2e.Await(t, "the gateway to be ready", func() bool {
 		return run(ctx, args("health --addr http://"+probes), nil, io.Discard, io.Discard, noEnv) == 0

@@ -29,9 +29,7 @@ func TestReferenceOfMetricsIsCurrent(t *testing.T) {
 	log, ended := newLines(), make(chan int)
 	go func() {
 		args := []string{"gateway", "--listen", "127.0.0.1:0", "--addr", node.rpc}
-		ended <- run(t.Context(), args, nil, io.Discard, log, func(name string) (string, bool) {
-			return "1", name == "GOMAXPROCS" // or the gateway lowers it for all tests
-		})
+		ended <- run(t.Context(), args, nil, io.Discard, log, gatewayEnv)
 	}()
 	t.Cleanup(func() { <-ended })
 	gateway := log.await(t, `the gateway answers" at=(\S+)`)[0]

@@ -113,23 +113,24 @@ func TestThreeNodesByHand(t *testing.T) {
 	first, second, third := at(t, n1.rpc), at(t, n2.rpc), at(t, n3.rpc)
 
 	all := at(t, strings.Join([]string{n1.rpc, n2.rpc, n3.rpc}, ","))
-	wants(t, all.must(0, "init", "--wait", "20s", "default-ttl=10m").out, "Founded cluster ", "healthy: writes survive the loss of any 1 of the 3 voters")
-	awaitStatus(t, first, 0, "healthy")       // on a busy machine, a member may answer late
+	wants(t, all.must(0, "init", "--wait", "20s", "default-ttl=10m").out, "Founded cluster ")
+	// On a busy machine, a member may answer late.
+	awaitLine(t, all, "healthy: writes survive the loss of any 1 of the 3 voters", "init", "--wait", "20s")
 	for _, n := range []*served{n1, n2, n3} { // the others have joined by themselves, and init has waited for them
 		wants(t, at(t, n.probes).must(0, "health").out, "ok")
-		wants(t, at(t, n.rpc).must(0, "init").out, "already")
+		wants(t, at(t, n.rpc).answered(0, "init").out, "already")
 	}
-	wants(t, third.must(0, "settings").out, "default-ttl=10m\n", "mode=overlap\n", "forget-after=0s\n", "leader-region=\n", "max-staleness=5s\n")
-	token := strings.TrimSpace(second.must(0, "issue", "ada").out)
+	wants(t, third.answered(0, "settings").out, "default-ttl=10m\n", "mode=overlap\n", "forget-after=0s\n", "leader-region=\n", "max-staleness=5s\n")
+	token := strings.TrimSpace(second.answered(0, "issue", "ada").out)
 	for _, n := range []*served{n1, n2, n3} {
 		awaitVerdict(t, at(t, n.rpc), token, 0)
 	}
-	wants(t, second.must(0, "settings", "mode=strict", "wanted-voters=3").out, "mode=strict\n", "wanted-voters=3\n")
-	wants(t, first.must(1, "settings", "min-ttl=48h").errors, "settings.maxTtl: must not be below")
+	wants(t, second.answered(0, "settings", "mode=strict", "wanted-voters=3").out, "mode=strict\n", "wanted-voters=3\n")
+	wants(t, first.answered(1, "settings", "min-ttl=48h").errors, "settings.maxTtl: must not be below")
 
-	wants(t, first.must(0, "settings", "leader-region=eu").out, "leader-region=eu\n")
-	wants(t, first.must(0, "settings", "leader-region=").out, "leader-region=\n")
-	wants(t, first.must(1, "settings", "max-staleness=10s").errors, "settings.maxStaleness: is set when the cluster is founded")
+	wants(t, first.answered(0, "settings", "leader-region=eu").out, "leader-region=eu\n")
+	wants(t, first.answered(0, "settings", "leader-region=").out, "leader-region=\n")
+	wants(t, first.answered(1, "settings", "max-staleness=10s").errors, "settings.maxStaleness: is set when the cluster is founded")
 
 	roles := regexp.MustCompile(`(?m)^n[123]    (leader|voter) `)
 	awaitThat(t, func() bool { // any of them can lead by now
@@ -141,7 +142,7 @@ func TestThreeNodesByHand(t *testing.T) {
 	wants(t, first.must(0, "remove", "n3").out, "n3 is removed", "empty its data directory")
 	awaitLine(t, &shell{t: t}, "removed from its cluster", "health", "--addr", n3.probes)
 	awaitStatus(t, third, 1, "one more loss stops writes: "+n3.rpc+" has not joined: see its /readyz", "n3 was asked first, and is not ready: ")
-	wants(t, first.must(1, "remove", "n3").errors, "the cluster has no such node")
+	wants(t, first.answered(1, "remove", "n3").errors, "the cluster has no such node")
 
 	wants(t, n1.log.String(), "insecure: ")
 	for _, n := range []*served{n3, n2, n1} {
@@ -152,6 +153,17 @@ func TestThreeNodesByHand(t *testing.T) {
 		}
 	}
 	wants(t, at(t, n1.probes).must(3, "health").errors, "connection refused")
+}
+
+// answered is must for a cluster of several nodes, in which a busy machine causes elections: it repeats a command that
+// got no answer.
+func (s *shell) answered(code int, args ...string) (r result) {
+	s.t.Helper()
+	for end := time.Now().Add(20 * time.Second); ; <-time.After(retryPause) {
+		if r = s.run(args...); r.code != 3 || time.Now().After(end) {
+			return s.exited(code, r, args)
+		}
+	}
 }
 
 // awaitStatus runs "status" until it has the exit code and contains all texts.

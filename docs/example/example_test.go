@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,8 +36,8 @@ var demoUsers = sync.OnceValue(func() *users {
 type instance struct {
 	cluster *clienttest.Cluster
 	log     io.Writer
-	// timeout limits each request; 0 for the usual limits.
-	timeout time.Duration
+	// impatient limits each request to a second, for tests of those that must fail.
+	impatient atomic.Bool
 	// before is called before each request to the cluster; it can be nil.
 	before func(*http.Request)
 }
@@ -66,8 +67,8 @@ func (i *instance) start(t *testing.T) string {
 	t.Cleanup(a.kq.Close)
 	handler := a.handler()
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if i.timeout > 0 {
-			ctx, cancel := context.WithTimeout(r.Context(), i.timeout)
+		if i.impatient.Load() {
+			ctx, cancel := context.WithTimeout(r.Context(), time.Second)
 			defer cancel()
 			r = r.WithContext(ctx)
 		}
@@ -353,11 +354,14 @@ func TestATokenForAnotherServiceIsNotValidHere(t *testing.T) {
 
 func TestWithoutAClusterNobodyIsLetIn(t *testing.T) {
 	cluster := clienttest.New(t)
-	app := (&instance{cluster: cluster, log: io.Discard, timeout: time.Second}).start(t)
+	i := &instance{cluster: cluster, log: io.Discard}
+	app := i.start(t)
 	b := newBrowser(t, chrome)
 	b.mustLogIn(app, "ada", adasPassword)
 	cluster.Stop(0)
+	i.impatient.Store(true)
 	b.mustFail(app, map[string]page{"the page": b.get(app), "log in": b.logIn(app, "ada", adasPassword), "log out": b.logOut(app, everywhere)})
+	i.impatient.Store(false)
 	cluster.Start(0)
 	b.mustSee(app, "ada")
 }
@@ -365,11 +369,13 @@ func TestWithoutAClusterNobodyIsLetIn(t *testing.T) {
 // A single node of three can verify tokens for a while, but cannot end sessions. The page must not say that it has.
 func TestALogOutThatFailsKeepsTheSession(t *testing.T) {
 	cluster := clienttest.NewCluster(t, 3)
-	app := (&instance{cluster: cluster, log: io.Discard, timeout: 2 * time.Second}).start(t)
+	i := &instance{cluster: cluster, log: io.Discard}
+	app := i.start(t)
 	b := newBrowser(t, chrome)
 	b.mustLogIn(app, "ada", adasPassword)
 	cluster.Stop(1)
 	cluster.Stop(2)
+	i.impatient.Store(true)
 	b.mustFail(app, map[string]page{"log out": b.logOut(app, everywhere)})
 }
 

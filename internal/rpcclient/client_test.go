@@ -296,9 +296,9 @@ func TestAnErrorNamesTheCallTheNodeAndTheReason(t *testing.T) {
 }
 
 func TestTheErrorHasAllAttempts(t *testing.T) {
-	dead := closedAddress(t)
 	busy := &fake{err: refusal(t, connect.CodeUnavailable, "this node is behind")}
 	address := busy.serve(t)
+	dead := closedAddress(t) // last, or the node could get its port
 	err := methods["Verify"](t.Context(), newClient(t, dead, address))
 	for _, part := range []string{dead, "connection refused", address, "this node is behind"} {
 		if !strings.Contains(err.Error(), part) {

@@ -122,7 +122,7 @@ func TestMembersChangeToANewCAUnderLoad(t *testing.T) {
 	older, newer := certstest.New(t), certstest.New(t)
 	var dialled connections
 	var holders []*holder
-	c := startSecureWith(t, older, dialled.dial, func(name string) certs.Files {
+	c := startSecureWith(t, older, dialled.dial, patient, func(name string) certs.Files {
 		h := hold(t, older.Node(t, name, loopback))
 		holders = append(holders, h)
 		return h.files

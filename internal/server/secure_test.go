@@ -57,14 +57,18 @@ func (b *syncBuffer) String() string { b.mu.Lock(); defer b.mu.Unlock(); return 
 
 const loopback = "127.0.0.1"
 
+// patient is the heartbeat of tests in which no write may fail: a slow disk causes no election.
+const patient = 2 * time.Second
+
 func startSecure(t *testing.T) *secureCluster {
 	t.Helper()
 	ca := certstest.New(t)
-	return startSecureWith(t, ca, nil, func(name string) certs.Files { return ca.Node(t, name, loopback) })
+	return startSecureWith(t, ca, nil, patient, func(name string) certs.Files { return ca.Node(t, name, loopback) })
 }
 
 // startSecureWith starts members with the certificates that files returns. If dial is not nil, they use it to connect.
-func startSecureWith(t *testing.T, ca *certstest.CA, dial conns.Dial, files func(name string) certs.Files) *secureCluster {
+// A heartbeat of 0 is the default.
+func startSecureWith(t *testing.T, ca *certstest.CA, dial conns.Dial, heartbeat time.Duration, files func(name string) certs.Files) *secureCluster {
 	t.Helper()
 	c := &secureCluster{t: t, ca: ca, keyring: testKeyring(t), logs: new(syncBuffer)}
 	ctx, stop := context.WithCancel(t.Context())
@@ -84,7 +88,7 @@ func startSecureWith(t *testing.T, ca *certstest.CA, dial conns.Dial, files func
 		cfg := testServer(t.TempDir(), c.keyring, c.logs)
 		useTLS(&cfg, own)
 		cfg.Settings.Settings, cfg.Node.Dial = node.Settings{Name: name}, dial
-		cfg.Node.Timing = timing.Timing{Stable: 100 * time.Millisecond} // else the default: these tests are not about elections, and the machine may be busy
+		cfg.Node.Timing = timing.Timing{Heartbeat: heartbeat, Stable: 100 * time.Millisecond}
 		cfg.Node.Logger = slog.New(slog.NewTextHandler(c.logs, nil))
 		if i > 0 {
 			cfg.Join = []string{c.members[0].GossipAddress}
@@ -220,7 +224,7 @@ func issuers(t *testing.T, node keyquorumv1connect.AuditServiceClient) (all []st
 func TestALeaderWhoseCertificateExpiredIsReplaced(t *testing.T) {
 	t.Parallel()
 	ca := certstest.New(t)
-	c := startSecureWith(t, ca, nil, func(name string) certs.Files {
+	c := startSecureWith(t, ca, nil, 0, func(name string) certs.Files {
 		if name == "n1" {
 			return ca.Expiring(t, 12*time.Second, name, loopback)
 		}

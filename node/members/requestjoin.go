@@ -22,8 +22,8 @@ func (s *Service) KeepMember(ctx context.Context) error {
 	})
 	err := joiner.Run(ctx)
 	if errors.Is(err, fault.ErrRemoved) && !isSuperseded(err) {
-		s.removed.Store(true)
 		s.Logger.Error("this node no longer serves", "error", err)
+		s.removed.Store(true)
 		return nil
 	}
 	return err

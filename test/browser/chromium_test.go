@@ -56,6 +56,7 @@ func launch(t *testing.T, program string) *chromium {
 		"--headless", "--remote-debugging-pipe", "--user-data-dir=" + profile, "--no-first-run", "--disable-gpu",
 		"--disable-dev-shm-usage", "--disable-background-networking", "--disable-component-update", "--disable-sync",
 		"--no-proxy-server", "--window-size=900,640",
+		"--allow-pre-commit-input", // or a click before a page's first frame is dropped
 	}
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox") // for root there is none

@@ -68,6 +68,9 @@ func run(t *testing.T, name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
+// patient gives the guards time for an interpreter's first request on a busy machine.
+var patient = strings.NewReplacer("timeout(2000)", "timeout(60000)", "timeout=2,", "timeout=60,")
+
 func TestGuardsInOtherLanguages(t *testing.T) {
 	for _, c := range []struct{ file, interpreter, flag, call string }{
 		{"guard.py", "python3", "-c", "\nimport sys\nstatus, verdict = guard(sys.argv[1])\nprint(json.dumps([status, verdict and verdict.get('user')]))"},
@@ -86,7 +89,7 @@ func TestGuardsInOtherLanguages(t *testing.T) {
 				t.Fatal(err)
 			}
 			expect := func(what, token, want string) {
-				lines := strings.Split(run(t, c.interpreter, c.flag, string(code)+c.call, token), "\n") // errors first
+				lines := strings.Split(run(t, c.interpreter, c.flag, patient.Replace(string(code))+c.call, token), "\n") // errors first
 				got := strings.ReplaceAll(lines[len(lines)-1], " ", "")
 				if got != want {
 					t.Errorf("%s: got %s, want %s", what, got, want)

@@ -99,9 +99,8 @@ func TestANodeStartsOnWhatIsMounted(t *testing.T) {
 	}
 	must(os.Chmod(filepath.Dir(dir), 0o755))
 	keyquorum, keyring := filepath.Join(dir, "keyquorum"), filepath.Join(dir, "keyring")
-	program, err := os.ReadFile(e2e.Binary(t))
-	must(err)
-	must(os.WriteFile(keyquorum, program, 0o755))
+	// If this process wrote the copy, a child of another test could inherit the open file, and make it "busy".
+	must(exec.CommandContext(t.Context(), "install", e2e.Binary(t), keyquorum).Run())
 	if out, err := exec.CommandContext(t.Context(), keyquorum, "keyring", "init", keyring).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -56,6 +56,7 @@ func (p proxy) startFor(t testing.TB, nodes []string, withLogIn bool) *rig {
 		t.Fatal(err)
 	}
 	r.kq = r.clientFor("shop")
+	r.client.Transport = new(http.Transport)
 	r.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	t.Cleanup(r.client.CloseIdleConnections)
 	server := httptest.NewServer(r.app)

@@ -46,9 +46,14 @@ func (n names) of(h http.Header) http.Header {
 	return selected
 }
 
+// transport is not the default one, whose connections every httptest.Server closes when its test ends.
+var transport = new(http.Transport)
+
 // upstream passes requests on to an address.
 func upstream(address string) http.Handler {
-	return httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(address, "http://")})
+	p := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(address, "http://")})
+	p.Transport = transport
+	return p
 }
 
 // convention is how a proxy tells the gateway the URL and the method.
@@ -96,7 +101,7 @@ func (s subrequest) request(r *http.Request) *http.Request {
 
 // ask returns the status and the headers of a response, or 0 if there is none.
 func ask(req *http.Request) (int, http.Header) {
-	res, err := http.DefaultTransport.RoundTrip(req)
+	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return 0, nil
 	}

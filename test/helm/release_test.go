@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	apps "k8s.io/api/apps/v1"
 	batch "k8s.io/api/batch/v1"
@@ -60,13 +61,21 @@ func (r *release) startFounder(more ...string) *pod {
 	return r.start("founder", "", *spec)
 }
 
-// operate runs the pod of "helm test", with another command if there is one.
+// operate runs the pod of "helm test", with another command if there is one. A busy machine causes elections, so it
+// repeats a command that got no answer, and the pod's own status until that is healthy.
 func (r *release) operate(args ...string) string {
 	spec := one[*core.Pod](r.T, r.manifest).Spec.DeepCopy()
 	if len(args) > 0 {
 		spec.Containers[0].Args = args
 	}
-	return r.finish(r.start("operator", "", *spec), true)
+	for deadline := time.Now().Add(stepTimeout); ; <-time.After(time.Second) {
+		p := r.start("operator", "", *spec)
+		code := r.docker("wait", p.id)
+		if code == "0" || code != "3" && len(args) > 0 || time.Now().After(deadline) {
+			return r.finish(p, true)
+		}
+		r.Log(r.finish(p, false))
+	}
 }
 
 func (r *release) expect(got, want string) {
