@@ -263,6 +263,26 @@ groups:
           description: Its proxy cannot check requests without it. Start it again, or check its probe-listen address.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#clients-gateways-and-leases
 
+      - alert: KeyquorumGatewaysGone
+        expr: >-
+          group by (namespace, job) (last_over_time(up{job=~".*keyquorum.*gateway.*"}[1h]))
+          unless group by (namespace, job) (up)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus no longer finds any gateway of {{ $labels.job }}.
+          description: Start them again. If they were removed on purpose, this alert ends after an hour.
+          runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#clients-gateways-and-leases
+
+      - alert: KeyquorumGatewayCertificateExpiring
+        expr: keyquorum_gateway_certificates_expiring > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The certificate of gateway {{ $labels.instance }}, or its CA, expires soon.
+          description: Renew it. With cert-manager, check why that has not done so.
+          runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-certificate-has-expired
+
       - alert: KeyquorumGatewayUnavailable
         expr: sum without (endpoint, status) (rate(keyquorum_gateway_requests_total{status="503"}[2m])) > 0
         for: 3m

@@ -19,6 +19,8 @@ import (
 	"sync/atomic"
 
 	"connectrpc.com/connect"
+
+	"github.com/keyquorum/keyquorum/internal/certs"
 )
 
 // Client sends requests to a cluster. It is safe for concurrent use. From the first call until Close it looks up the nodes in the
@@ -31,7 +33,8 @@ type Client struct {
 	http    *http.Client
 	// closeIdle closes the idle connections.
 	closeIdle func()
-	token     *apiToken // nil if there is none
+	token     *apiToken     // nil if there is none
+	certs     *certs.Source // nil without WithTLS
 
 	start  sync.Once
 	roster atomic.Pointer[roster]
@@ -72,7 +75,7 @@ func New(addrs []string, opts ...Option) (*Client, error) {
 	if err := errors.Join(invalid, err); err != nil {
 		return nil, err
 	}
-	c := &Client{config: cfg, token: token, lanes: newLanes(), urgent: make(chan struct{}, 1)}
+	c := &Client{config: cfg, token: token, certs: source, lanes: newLanes(), urgent: make(chan struct{}, 1)}
 	c.http, c.closeIdle = cfg.httpClient(source, token)
 	if !cfg.inOrder {
 		c.succession = &succession{next: c.http.Transport, client: c}
@@ -101,6 +104,9 @@ func (c *Client) Addresses() []string {
 	}
 	return addresses
 }
+
+// Certificates returns the client's certificates; nil without WithTLS.
+func (c *Client) Certificates() *certs.Source { return c.certs }
 
 // Close stops the work in the background, waits for it, and closes idle connections. It does not stop calls.
 func (c *Client) Close() {

@@ -150,6 +150,14 @@ var alertCases = map[string]alertCase{
 		situations{"up" + gateway + "0x99"},
 		situations{"up" + gateway + "1 0 1x99\n up" + node1 + "0x99\n" + `up{job="pushgateway"} 0x99`},
 	},
+	"GatewaysGone": {
+		situations{"up" + gateway + "1 1 stale\n up" + node1 + "1x99"},
+		situations{ // one replaces another; a job of nodes is not meant
+			"up" + gateway + "1 1 stale\n" + `up{job="keyquorum-gateway",instance="g2"} _x3 1x99`,
+			"up" + node1 + "1 1 stale",
+		},
+	},
+	"GatewayCertificateExpiring": flagged(1, 0, "keyquorum_gateway_certificates_expiring"),
 	"GatewayUnavailable": {
 		situations{`keyquorum_gateway_requests_total{status="503"} 0+1x99`},
 		situations{

@@ -68,7 +68,7 @@ func New(cfg Config) (*Gateway, error) {
 	if g.realm, err = g.clients.open(cfg.Client); err != nil {
 		return nil, err
 	}
-	g.metrics = newMetrics(&g.clients, g.watches)
+	g.metrics = newMetrics(&g.clients, g.watches, cfg.Nodes.Certificates())
 	if err := g.use(cfg.Rules); err != nil {
 		g.Close()
 		return nil, err

@@ -259,9 +259,12 @@ func TestManyHostsNeedFewClients(t *testing.T) {
 	}
 	parsed := parse(t, rules.String())
 	clients := 0
-	g, err := gateway.New(gateway.Config{Rules: parsed, Log: slog.New(slog.DiscardHandler), Client: client.Config{
-		CookieName: "session", WrapTransport: func(next http.RoundTripper) http.RoundTripper { clients++; return next },
-	}})
+	g, err := gateway.New(gateway.Config{
+		Nodes: connect(t, "127.0.0.1:1"), Rules: parsed, Log: slog.New(slog.DiscardHandler),
+		Client: client.Config{
+			CookieName: "session", WrapTransport: func(next http.RoundTripper) http.RoundTripper { clients++; return next },
+		},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"net/http"
 	"strconv"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/internal/certs"
 )
 
 type metrics struct {
@@ -20,7 +22,7 @@ type metrics struct {
 	watchEnds         *prometheus.CounterVec
 }
 
-func newMetrics(clients *clients, watches *watches) *metrics {
+func newMetrics(clients *clients, watches *watches, own *certs.Source) *metrics {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector())
 	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -54,6 +56,10 @@ func newMetrics(clients *clients, watches *watches) *metrics {
 		}, []string{"event"}),
 	}
 	factory.NewGaugeFunc(prometheus.GaugeOpts{Name: "keyquorum_gateway_watches", Help: "Open watches."}, watches.count)
+	factory.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "keyquorum_gateway_certificates_expiring",
+		Help: "Certificates of this gateway and its CAs that expire soon or have expired.",
+	}, func() float64 { return expiring(own) })
 	for _, last := range []string{eventEnded, eventUnavailable, eventShutdown} {
 		m.watchEnds.WithLabelValues(last)
 	}
@@ -61,6 +67,20 @@ func newMetrics(clients *clients, watches *watches) *metrics {
 		m.requests.WithLabelValues("/auth", status) // present from the start
 	}
 	return m
+}
+
+// expiring counts the certificates that need replacing. Nodes cannot warn of short-lived ones, as they see a renewal
+// only on a new connection.
+func expiring(own *certs.Source) float64 {
+	if own == nil {
+		return 0
+	}
+	_ = own.Reload(context.Background()) // after a fault, the old files still count
+	n := len(own.Warnings())
+	if own.Expired() != nil {
+		n++
+	}
+	return float64(n)
 }
 
 func (m *metrics) count(endpoint string, status int) {
