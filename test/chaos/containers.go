@@ -119,14 +119,16 @@ func replaced(what string, change func(host map[string]any) error, proof func(_ 
 			return effect{}, err
 		}
 		end := func(ctx context.Context) (string, error) {
-			now, err := e.inspect(ctx, id)
-			found := ""
-			if now.RestartCount > 0 {
-				found = fmt.Sprintf("it ended %d times", now.RestartCount)
-			} else if proof != nil && err == nil {
-				found, err = proof(ctx, t, id)
+			var found string
+			var failed error
+			if proof != nil {
+				found, failed = proof(ctx, t, id)
 			}
-			return found, errors.Join(err, e.remove(ctx, id))
+			now, err := e.inspect(ctx, id) // last, as a restart during the proof resets what that reads
+			if now.RestartCount > 0 {
+				found, failed = fmt.Sprintf("it ended %d times", now.RestartCount), nil
+			}
+			return found, errors.Join(failed, err, e.remove(ctx, id))
 		}
 		for name, place := range places {
 			err = errors.Join(err, e.do(ctx, http.MethodPost, "/networks/"+name+"/connect", map[string]any{"Container": id, "EndpointConfig": place}, nil))

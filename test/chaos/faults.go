@@ -143,7 +143,7 @@ func slowed(ctx context.Context, t target) (effect, error) {
 // had to be read from disk.
 func starved(ctx context.Context, t target, id string) (string, error) {
 	s, err := t.run.engine.stats(ctx, id)
-	if err != nil || s.Memory.Usage < s.Memory.Limit/10*9 && s.Memory.Stats.Pgmajfault < 1000 {
+	if err != nil || s.Memory.Limit == 0 || s.Memory.Usage < s.Memory.Limit/10*9 && s.Memory.Stats.Pgmajfault < 1000 {
 		return "", err
 	}
 	return fmt.Sprintf("it had none left, and read %d pages from disk", s.Memory.Stats.Pgmajfault), nil
