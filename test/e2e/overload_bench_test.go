@@ -6,8 +6,11 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptrace"
+	"os"
+	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,16 +26,38 @@ import (
 // it logs users out and verifies a cached token. Goodput is compared with the mean capacity before and after that.
 // An iteration is one second of overload: use -benchtime 20x.
 //
-// The callers share the nodes' processors, so it matters whether each call gets a new goroutine.
+// Where the callers share the nodes' processors, it matters whether each call gets a new goroutine. The last case gives
+// the nodes one core and the callers another, as separate machines would.
 func BenchmarkOverload(b *testing.B) {
-	b.Run("goroutines=reused", func(b *testing.B) { overload(b, true) })
-	b.Run("goroutines=new", func(b *testing.B) { overload(b, false) })
+	b.Run("goroutines=reused", func(b *testing.B) { overload(b, e2e.Start(b, 3), true) })
+	b.Run("goroutines=new", func(b *testing.B) { overload(b, e2e.Start(b, 3), false) })
+	b.Run("goroutines=new,cores=separate", func(b *testing.B) {
+		c := e2e.Start(b, 3)
+		before := taskset(b, "-pc", strconv.Itoa(os.Getpid()))
+		b.Cleanup(func() { taskset(b, "-apc", before, strconv.Itoa(os.Getpid())) })
+		for _, n := range c.Nodes {
+			taskset(b, "-apc", "0", strconv.Itoa(n.PID()))
+		}
+		taskset(b, "-apc", "1", strconv.Itoa(os.Getpid()))
+		overload(b, c, false)
+	})
 }
 
-func overload(b *testing.B, reuse bool) {
+// taskset reads or sets the cores of a process, and returns their list.
+func taskset(b *testing.B, args ...string) string {
+	b.Helper()
+	out, err := exec.CommandContext(context.WithoutCancel(b.Context()), e2e.Program(b, "taskset"), args...).CombinedOutput()
+	if err != nil {
+		b.Fatalf("taskset: %v: %s", err, out)
+	}
+	words := strings.Fields(string(out))
+	return words[len(words)-1]
+}
+
+func overload(b *testing.B, c *e2e.Cluster, reuse bool) {
 	b.Helper()
 	var dials dialCounter
-	f, ctx := &flood{app: secureClient(b, &dials), reuse: reuse}, b.Context()
+	f, ctx := &flood{app: secureClient(b, c, &dials), reuse: reuse}, b.Context()
 	cached, err := f.app.Issue(ctx, "cached", nil)
 	if err != nil {
 		b.Fatal(err)
@@ -85,10 +110,9 @@ func (d *dialCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 	return d.next.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
 }
 
-// secureClient returns a client of a new cluster with TLS.
-func secureClient(b *testing.B, dials *dialCounter) *client.Client {
+// secureClient returns a client of a cluster with TLS.
+func secureClient(b *testing.B, c *e2e.Cluster, dials *dialCounter) *client.Client {
 	b.Helper()
-	c := e2e.Start(b, 3)
 	files := c.CA().Client(b, "shop", identity.Issuer, identity.Revoker, identity.Verifier)
 	app, err := client.New(client.Config{
 		Addrs: []string{c.Leader().Addr()}, CAFile: files.CA, CertFile: files.Certificate, KeyFile: files.Key,
