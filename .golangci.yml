@@ -270,7 +270,7 @@ linters:
       - path: ^test/
         linters: [errcheck, forbidigo, gosec, unparam]
       # A command prints for a living, starts contexts and ends the process.
-      - path: ^(cmd|docs/example|docs/adopting)/
+      - path: ^(cmd|docs/examples/webapp|docs/examples/adopting)/
         linters: [forbidigo]
       # A deferred Close is of what was read. What was written is closed by hand, for the error.
       - linters: [errcheck]

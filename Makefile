@@ -15,7 +15,7 @@ SEEDS    ?= 500
 FROM     ?= 1
 BROWSER  ?= chromium
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
-# A planted fault for the nodes of `make chaos`, which has to find it: docs/TESTING.md.
+# A planted fault for the nodes of `make chaos`, which has to find it: docs/internals/testing.md.
 PLANTED  ?=
 # The image of the nodes' containers, and what runs them: docker compose, or the older docker-compose.
 IMAGE    ?= keyquorum$(if $(PLANTED),-planted)
@@ -107,7 +107,7 @@ STAGE := bin/_stage
 static = CGO_ENABLED=0 GOFLAGS=-buildvcs=false $(GO) $(1) -trimpath
 
 .PHONY: release
-release: ## Build archives, packages, images, SBOMs and checksums for PLATFORMS in bin/release: docs/INSTALL.md
+release: ## Build archives, packages, images, SBOMs and checksums for PLATFORMS in bin/release: docs/operating/install.md
 	rm -rf $(STAGE) bin/release
 	install -d $(STAGE)/completions $(STAGE)/$(VOLUMES)
 	for platform in $(PLATFORMS); do \
@@ -185,7 +185,7 @@ browser-test: ## Use the console, the example, a site with subdomains and a chao
 	KEYQUORUM_BROWSER='$(BROWSER)' $(GO) test -count=1 -timeout 10m -v ./test/browser
 
 .PHONY: gateway-test
-gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configured by docs/proxies
+gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configured by docs/examples/proxies
 	$(GO) test -count 1 -timeout 15m ./test/gateways -full $(if $(PATIENT),-patient)
 
 .PHONY: monitoring-test
@@ -193,8 +193,8 @@ monitoring-test: ## Test the alerts, and the dashboard's queries against a real 
 	$(GO) test -count 1 -timeout 15m ./test/monitoring -prometheus
 
 .PHONY: integrations
-integrations: $(GOLANGCI) ## Test and lint the examples in docs/integrations, which are a module of their own
-	cd docs/integrations && $(GO) mod tidy -diff && $(GO) vet ./... && $(GO) test ./... && $(GOLANGCI) run ./...
+integrations: $(GOLANGCI) ## Test and lint the examples in docs/examples/integrations, which are a module of their own
+	cd docs/examples/integrations && $(GO) mod tidy -diff && $(GO) vet ./... && $(GO) test ./... && $(GOLANGCI) run ./...
 
 .PHONY: cluster-test
 cluster-test: ## Run all rounds of the tests of clusters in virtual time
@@ -248,8 +248,8 @@ bench: ## Run the benchmarks of PKGS that match BENCH
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(PKGS)
 
 .PHONY: compare
-compare: ## Compare with Redis and etcd, and write docs/PERFORMANCE.md; one row: ARGS='-rows issue-64 -tls off'
-	cd test/compare && $(GO) test -count 1 -v -timeout 30m -run TestCompare -docs ../../docs $(ARGS)
+compare: ## Compare with Redis and etcd, and write docs/reference/performance.md; one row: ARGS='-rows issue-64 -tls off'
+	cd test/compare && $(GO) test -count 1 -v -timeout 30m -run TestCompare -docs ../../docs/reference $(ARGS)
 
 .PHONY: compare-check
 compare-check: $(GOLANGCI) ## Lint the comparison, which is a module of its own, and run it at a tiny size
@@ -304,7 +304,7 @@ mod-check: client-modules ## Fail if go.mod is not tidy or a module's content ha
 	$(GO) mod verify
 
 .PHONY: cross
-cross: ## Compile the command for Windows and macOS: docs/PLATFORMS.md
+cross: ## Compile the command for Windows and macOS: docs/reference/platforms.md
 	GOOS=windows GOARCH=amd64 $(GO) build ./cmd/... ./client/...
 	GOOS=darwin GOARCH=arm64 $(GO) build ./cmd/... ./client/...
 
@@ -325,7 +325,7 @@ generate: $(BUF) $(PLUGINS) ## Generate code from the protos, and then the refer
 	$(MAKE) --no-print-directory reference
 
 .PHONY: reference
-reference: ## Generate docs/SETTINGS.md and docs/METRICS.md from the code
+reference: ## Generate docs/reference/settings.md and docs/reference/metrics.md from the code
 	$(GO) test -count 1 -run TestReference ./cmd/keyquorum -write-reference
 
 .PHONY: generate-check

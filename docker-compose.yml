@@ -1,5 +1,5 @@
 # A cluster of three nodes and a gateway on one machine: `docker compose up --build`, or `make up`, which uses the
-# binary that this machine built. See docs/OPERATIONS.md. In production, each node belongs on a machine of its own.
+# binary that this machine built. See docs/operating/cluster.md. In production, each node belongs on a machine of its own.
 
 x-hardened: &hardened
   image: ${KEYQUORUM_IMAGE:-keyquorum}
@@ -23,7 +23,7 @@ x-node: &node
     - --listen=0.0.0.0:7400
     - --probe-listen=0.0.0.0:7403
     - --join=node1.peers:7402,node2.peers:7402,node3.peers:7402
-    - --audit-keep=${AUDIT_KEEP:-0} # files of 64 MiB; 0 keeps all (docs/AUDIT.md#retention)
+    - --audit-keep=${AUDIT_KEEP:-0} # files of 64 MiB; 0 keeps all (docs/operating/audit.md#retention)
   healthcheck:
     test: [CMD, /keyquorum, health, "--addr=http://127.0.0.1:7403", --timeout=3s]
     interval: 2s

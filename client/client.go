@@ -56,7 +56,7 @@ type Config struct {
 	// refresher, or if the cookies of its responses do not reach the browser.
 	NoRefresh bool
 	// Legacy lets Verify and the middleware accept the JWTs that the application signed itself, until the cluster's
-	// adopt-until: see docs/ADOPTING.md. The service needs the role issuer.
+	// adopt-until: see docs/guides/adopting.md. The service needs the role issuer.
 	Legacy LegacyVerifier
 	// LegacyCookie is where browsers have these tokens. Without it, the middleware accepts them only as Bearer tokens.
 	LegacyCookie LegacyCookie

@@ -24,7 +24,7 @@ const (
 // revocation returns only after the client has dropped the affected verdicts, or the lease has expired.
 //
 // The order matters: verdicts are dropped before a new lease counts, and a verification reads the lease before it
-// looks for the verdict. docs/PROTOCOL.md has the rules.
+// looks for the verdict. docs/internals/protocol.md has the rules.
 type memory struct {
 	nodes *rpcclient.Client
 	log   *failureLog

@@ -11,7 +11,7 @@ import (
 // maxLeaseWait is how long a new watch waits for the follower to get a lease.
 const maxLeaseWait = time.Second
 
-// watches has a client's open watches, and applies to them what the follower learns. docs/PROTOCOL.md has the rules.
+// watches has a client's open watches, and applies to them what the follower learns. docs/internals/protocol.md has the rules.
 type watches struct {
 	memory *memory
 

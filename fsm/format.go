@@ -12,7 +12,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/identity"
 )
 
-// Formats of log entries and snapshots. docs/FORMATS.md says what each one adds.
+// Formats of log entries and snapshots. docs/internals/formats.md says what each one adds.
 const (
 	// Format is the first format, which every build reads.
 	Format = 1

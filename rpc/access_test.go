@@ -31,7 +31,7 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// whoMay is the table of docs/ACCESS.md.
+// whoMay is the table of docs/operating/access.md.
 var whoMay = map[string]string{
 	"keyquorum.v1.TokenService/Issue":                "issuer",
 	"keyquorum.v1.TokenService/Verify":               "verifier",

@@ -63,7 +63,7 @@ func newConsole(address string, c *cli.Cluster) (*console.Console, error) {
 		Addrs: c.Addr, Dialer: c, Rules: consoleRules{c}, Timeout: cmp.Or(c.Timeout, 2*memberTimeout),
 		Certificates: append(
 			expiriesIn(c.TLSCert, "Your certificate", `Renew it with "keyquorum cert".`),
-			expiriesIn(c.TLSCA, "CA", "Change the CA: see docs/ACCESS.md.")...),
+			expiriesIn(c.TLSCA, "CA", "Change the CA: see docs/operating/access.md.")...),
 	}), nil
 }
 

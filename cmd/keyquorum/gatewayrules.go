@@ -13,7 +13,7 @@ import (
 
 // RuleFlags are the gateway's flags that decide what a page needs.
 type RuleFlags struct {
-	Rules      []string `placeholder:"FILE" help:"A file with access rules for hosts and paths: see docs/RULES.md. Can be repeated."`
+	Rules      []string `placeholder:"FILE" help:"A file with access rules for hosts and paths: see docs/guides/gateway-rules.md. Can be repeated."`
 	Audience   string   `placeholder:"NAME" help:"The application's audience (aud). Required if its tokens have one."`
 	CookieName string   `placeholder:"NAME" help:"The name of the cookie with the token. Default: __Host-session, or __Secure-session if it has a domain or path."`
 

@@ -76,6 +76,6 @@ func (c *migrateCommand) advise(out *cli.Printer, r migrate.Result) {
 	if r.Summary != nil && !r.SoleVoter() {
 		out.Paragraph("Migrate only one node: among at least %d of the voters, all stopped, the one whose last entry "+
 			"has the highest term, and then the highest index. Any other node may lack revocations. "+
-			"See docs/MIGRATING.md.", len(r.Voters)/2+1)
+			"See docs/operating/migrating.md.", len(r.Voters)/2+1)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-var writeReference = flag.Bool("write-reference", false, "write docs/SETTINGS.md and docs/METRICS.md")
+var writeReference = flag.Bool("write-reference", false, "write docs/reference/settings.md and docs/reference/metrics.md")
 
 // referencePage is a page of the manual that is generated from the code.
 type referencePage struct{ strings.Builder }
@@ -80,7 +80,7 @@ func TestReferenceOfSettingsIsCurrent(t *testing.T) {
 		name, value, _ := strings.Cut(setting, "=")
 		page.row(codeCell(name), codeCell(value), plainCell(help))
 	}
-	page.check(t, "SETTINGS.md")
+	page.check(t, "reference/settings.md")
 }
 
 // flags adds a row for each flag of a command.

@@ -34,16 +34,16 @@ func TestReferenceOfMetricsIsCurrent(t *testing.T) {
 	t.Cleanup(func() { <-ended })
 	gateway := log.await(t, `the gateway answers" at=(\S+)`)[0]
 
-	page := newReferencePage("Metrics", "[MONITORING.md](MONITORING.md) explains how to collect them. "+
+	page := newReferencePage("Metrics", "[MONITORING.md](../operating/monitoring.md) explains how to collect them. "+
 		"Nodes and gateways also serve the standard `go_*` and `process_*` metrics.")
 	columns := []string{"name", "type", "labels", "meaning"}
 	page.table("Node", "At `/metrics` of `keyquorum serve`.", columns...)
 	page.metrics(awaitMetrics(t, node.probes, "../../node", "../../rpc", "../../internal"))
 	page.table("Gateway", "At `/metrics` of `keyquorum gateway`.", columns...)
 	page.metrics(awaitMetrics(t, gateway, "internal/gateway"))
-	page.check(t, "METRICS.md")
+	page.check(t, "reference/metrics.md")
 
-	// SETTINGS.md takes the cluster's defaults from the help.
+	// settings.md takes the cluster's defaults from the help.
 	var settings result
 	e2e.Await(t, "the settings", func() bool { settings = operator.run("settings"); return settings.code == 0 })
 	for line := range strings.Lines(settings.out) {

@@ -71,7 +71,7 @@ const (
 	serveSettings, clientFile  = "serve.yaml", "client.yaml"
 )
 
-// The folders of a node on its own machine. docs/OPERATIONS.md creates them.
+// The folders of a node on its own machine. docs/operating/cluster.md creates them.
 const nodeConfig, nodeData = "/etc/keyquorum", "/var/lib/keyquorum"
 
 func (c *setupCommand) Run(ctx context.Context, s *cli.Session) (err error) {

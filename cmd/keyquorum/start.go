@@ -192,6 +192,6 @@ To manage the cluster:
   %[4]s status --config %[5]s
 
 Keep %[6]s secret: it has the keyring and the CA's key.
-Back it up without n1/data: see docs/BACKUP.md.
+Back it up without n1/data: see docs/operating/backup.md.
 `, a.Addr, a.ClusterID, env, cli.Invoked(), config, a.Dir)
 }

@@ -1,4 +1,4 @@
-# An example configuration of Prometheus: see docs/MONITORING.md. Each target is a probe-listen address.
+# An example configuration of Prometheus: see docs/operating/monitoring.md. Each target is a probe-listen address.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

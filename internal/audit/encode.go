@@ -5,7 +5,7 @@ import "google.golang.org/protobuf/encoding/protowire"
 // Format is the format of the encoding, and its first field.
 const Format = 1
 
-// Append appends the record's encoding to b: the message AuditRecord of log.proto, in the encoding that docs/FORMATS.md describes
+// Append appends the record's encoding to b: the message AuditRecord of log.proto, in the encoding that docs/internals/formats.md describes
 // for log entries. The hashes are computed from these bytes, so they must never change for an existing record.
 func (r *Record) Append(b []byte) []byte {
 	b = appendInt(b, 1, Format)

@@ -17,7 +17,7 @@ import (
 	"slices"
 )
 
-// Kind says what happened. A new kind needs a constant, a place in Kinds and a line in docs/AUDIT.md. Readers accept
+// Kind says what happened. A new kind needs a constant, a place in Kinds and a line in docs/operating/audit.md. Readers accept
 // kinds that they do not know.
 type Kind string
 

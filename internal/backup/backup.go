@@ -1,5 +1,5 @@
 // Package backup reads and writes backup files: a description and a snapshot of the state, authenticated with the
-// cluster's keyring. Both directions stream, so the file is never held in memory. docs/FORMATS.md has the layout.
+// cluster's keyring. Both directions stream, so the file is never held in memory. docs/internals/formats.md has the layout.
 package backup
 
 import (

@@ -7,7 +7,7 @@
 //
 // What hashicorp/raft offers instead is not enough: VerifyLeader counts answers to requests from before the call, AppliedIndex is
 // ahead of the state machine, LastContact is set by heartbeats, which have no commit index, and the lease only makes a leader
-// step down. docs/PROTOCOL.md has the rules, and test/model what goes wrong without each.
+// step down. docs/internals/protocol.md has the rules, and test/model what goes wrong without each.
 package freshness
 
 import (

@@ -3,7 +3,7 @@
 // A lease holder long-polls one node for ended keys. Each response carries a lease: the time for which the holder may
 // use its cache. The node records which keys each holder may have cached. When such a key ends, an acknowledgement is
 // pending until the holder sends it or its earlier leases expire, and logouts of the key's user wait for that.
-// docs/PROTOCOL.md has the rules.
+// docs/internals/protocol.md has the rules.
 package leases
 
 import (

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-const dependencies = "docs/decisions/0007-dependencies.md"
+const dependencies = "docs/internals/decisions/0007-dependencies.md"
 
 // Every direct dependency in go.mod needs a reason in the decision record about dependencies.
 func TestDependenciesHaveReasons(t *testing.T) {

@@ -118,11 +118,11 @@ var layers = []layer{
 		"what ships does not import the test harness",
 	},
 	{
-		"docs/example",
+		"docs/examples/webapp",
 		[]string{"client"},
 		"it is what an application can write: it knows the client, and nothing of the server",
 	},
-	{"docs/adopting", []string{"client"}, "it is an application too"},
+	{"docs/examples/adopting", []string{"client"}, "it is an application too"},
 	{"test", []string{"."}, ""},
 }
 
@@ -136,7 +136,7 @@ type vendor struct {
 var vendors = []vendor{
 	{
 		"github.com/golang-jwt/jwt/v5",
-		[]string{"internal/token", "docs/adopting"},
+		[]string{"internal/token", "docs/examples/adopting"},
 		"what it lets through is dealt with in one place",
 	},
 	{
@@ -157,7 +157,7 @@ var vendors = []vendor{
 	{"github.com/hashicorp/memberlist", []string{"internal/gossip", "test"}, "gossip is an adapter"},
 	{
 		"golang.org/x/crypto",
-		[]string{"docs/example"},
+		[]string{"docs/examples/webapp"},
 		"passwords are the application's: Keyquorum seals with Tink, and hashes none",
 	},
 	{"connectrpc.com/grpchealth", []string{"rpc"}, "only a node serves it"},
@@ -273,8 +273,8 @@ func TestImportRuleFinds(t *testing.T) {
 		{name: "a member that knows its users", from: "internal/server", imports: []string{module + "/cmd/keyquorum"}, want: "internal/server imports cmd/keyquorum:"},
 		{name: "a leaf that knows a layer above", from: "internal/token", imports: []string{module + "/fsm"}, want: "internal/token imports fsm:"},
 		{name: "a command that ships the harness", from: "cmd/keyquorum", imports: []string{module + "/test/cluster"}, want: "harness"},
-		{name: "an application", from: "docs/example", imports: []string{module + "/client", "golang.org/x/crypto/argon2"}},
-		{name: "an application that knows the server", from: "docs/example", imports: []string{module + "/node"}, want: "docs/example imports node:"},
+		{name: "an application", from: "docs/examples/webapp", imports: []string{module + "/client", "golang.org/x/crypto/argon2"}},
+		{name: "an application that knows the server", from: "docs/examples/webapp", imports: []string{module + "/node"}, want: "docs/examples/webapp imports node:"},
 		{name: "passwords in a node", from: "node", imports: []string{"golang.org/x/crypto/argon2"}, want: "passwords are the application's"},
 		{name: "a test of anything", from: "test/cluster", imports: []string{module + "/node", module + "/cmd/keyquorum"}},
 		{name: "an unknown package", from: "util", want: "in no layer"},

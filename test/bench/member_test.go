@@ -1,7 +1,7 @@
 // Package bench has the benchmarks that need a whole cluster: members with real sockets and files, each with a log of its own
 // that it syncs. Whatever one package can measure alone is measured there.
 //
-// A plain `go test` runs none of them. docs/PERFORMANCE.md has the commands and the results.
+// A plain `go test` runs none of them. docs/reference/performance.md has the commands and the results.
 package bench
 
 import (

@@ -26,7 +26,7 @@ func TestLoggingInAndOutWithABrowser(t *testing.T) {
 		t.Skipf("%s names no browser: `make browser-test` runs this with Chromium", browserVariable)
 	}
 	node, _ := run(t, build(t, "./cmd/keyquorum"), "dev", "--listen", "127.0.0.1:0")
-	example := build(t, "./docs/example")
+	example := build(t, "./docs/examples/webapp")
 	t.Setenv("KEYQUORUM_ADDR", node)
 	one, passwords := run(t, example, "--listen", "127.0.0.1:0")
 	two, _ := run(t, example, "--listen", "127.0.0.1:0")

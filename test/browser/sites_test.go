@@ -86,10 +86,10 @@ func (s site) servePython(t *testing.T) {
 	python, gateway := e2e.FreeAddress("127.0.0.1"), e2e.FreeAddress("127.0.0.1")
 	listen(t, python, "python3", "testdata/site.py", s.node, strings.TrimPrefix(python, "127.0.0.1:"))
 	listen(t, gateway, s.keyquorum, "gateway", "--listen", gateway, "--addr", s.node,
-		"--rules", "../../docs/proxies/rules.yaml", "--url-from", "x-forwarded-uri",
+		"--rules", "../../docs/examples/proxies/rules.yaml", "--url-from", "x-forwarded-uri",
 		"--method-from", "x-forwarded-method", "--cookie-domain", domain, "--cors-origin", s.origin("app"))
 
-	documented, err := os.ReadFile("../../docs/proxies/nginx.conf")
+	documented, err := os.ReadFile("../../docs/examples/proxies/nginx.conf")
 	must(t, err)
 	addresses := strings.NewReplacer("listen 80", "listen "+s.address, "server_name localhost", "server_name ."+domain,
 		"127.0.0.1:7480", gateway, "127.0.0.1:3000", python)

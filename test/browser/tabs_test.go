@@ -33,7 +33,7 @@ func TestFiveTabsStayLoggedInAcrossExpiriesAndKilledLeaders(t *testing.T) {
 	if program == "" {
 		t.Skipf("%s names no browser: `make browser-test` runs this with Chromium", browserVariable)
 	}
-	example, c := build(t, "./docs/example"), clusterWithBriefTokens(t)
+	example, c := build(t, "./docs/examples/webapp"), clusterWithBriefTokens(t)
 	app, passwords := run(t, example, "--listen", "127.0.0.1:0")
 	s := &story{chromium: launch(t, program), one: app}
 	s.owner = s.profile()

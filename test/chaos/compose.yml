@@ -1,4 +1,4 @@
-# A cluster to be broken, and the program that does it. docs/CHAOS.md says how to run it, with make or with docker alone.
+# A cluster to be broken, and the program that does it. docs/operating/chaos.md says how to run it, with make or with docker alone.
 
 # Only what has this label is removed at the end.
 x-created: &created

@@ -1,5 +1,5 @@
 // Command chaos causes faults in a cluster of containers, and checks whether the cluster kept its promises. It runs in a
-// container itself, with access to the engine's socket. docs/CHAOS.md says how to use it.
+// container itself, with access to the engine's socket. docs/operating/chaos.md says how to use it.
 package main
 
 import (

@@ -176,7 +176,7 @@ func (w *world) measure(place string) (c cost) {
 	return c
 }
 
-// layouts are the layouts in docs/REGIONS.md.
+// layouts are the layouts in docs/operating/regions.md.
 var layouts = []layout{
 	{name: "one region: three voters", voters: []string{"eu", "eu", "eu"}, leader: "eu", timing: timing.LAN()},
 	{name: "three regions: three voters in eu, replicas in us and ap", voters: []string{"eu", "eu", "eu"}, replicas: []string{"us", "ap"}, leader: "eu", timing: timing.LAN(), farthest: 250 * ms},
@@ -189,7 +189,7 @@ var layouts = []layout{
 }
 
 // TestWhatDistanceCosts measures requests in virtual time, in which only the network takes time. With -v it prints the table of
-// docs/REGIONS.md.
+// docs/operating/regions.md.
 func TestWhatDistanceCosts(t *testing.T) {
 	skipUnlessFull(t)
 	var table strings.Builder

@@ -24,7 +24,7 @@ var (
 	turns    = flag.Int("turns", 5, "turns of each side in a row")
 	turnTime = flag.Duration("turn", 400*time.Millisecond, "length of a turn")
 	warmTime = flag.Duration("warm", time.Minute, "longest time for filling a client's cache")
-	docs     = flag.String("docs", "", "folder with the PERFORMANCE.md that a run of all rows and modes updates")
+	docs     = flag.String("docs", "", "folder with the performance.md that a run of all rows and modes updates")
 	profiles = flag.String("profile", "", "folder for a CPU profile of Keyquorum's callers in each row")
 	patient  = flag.Bool("patient", false, "repeat calls that find no server available, for an overloaded machine")
 )

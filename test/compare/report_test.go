@@ -99,9 +99,9 @@ func (r report) tables() string {
 
 const beginMark, endMark = "<!-- begin: make compare -->\n", "<!-- end: make compare -->\n"
 
-// write replaces the marked block of PERFORMANCE.md in dir, and the plot beside it.
+// write replaces the marked block of performance.md in dir, and the plot beside it.
 func (r report) write(dir string) error {
-	file := filepath.Join(dir, "PERFORMANCE.md")
+	file := filepath.Join(dir, "performance.md")
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func TestReportReplacesOnlyItsBlock(t *testing.T) {
 		{what: "Size", peer: "P", ours: of(400), theirs: of(100), bytes: true},
 	}}}}
 	dir := t.TempDir()
-	file := filepath.Join(dir, "PERFORMANCE.md")
+	file := filepath.Join(dir, "performance.md")
 	check(t, os.WriteFile(file, []byte("before\n"+beginMark+"old\n"+endMark+"after\n"), 0o600))
 	check(t, r.write(dir))
 	want := "before\n" + beginMark + `![The ratios of the tables below](compare.svg)

@@ -125,7 +125,7 @@ func TestApplicationsInOtherLanguages(t *testing.T) {
 	for file, program := range map[string]string{"shop.py": "python3", "shop.js": "node"} {
 		t.Run(file, func(t *testing.T) {
 			interpreter := e2e.Program(t, program)
-			code, err := os.ReadFile("../../docs/proxies/" + file)
+			code, err := os.ReadFile("../../docs/examples/proxies/" + file)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -133,7 +133,7 @@ func TestApplicationsInOtherLanguages(t *testing.T) {
 			gateway, address := e2e.FreeAddress("127.0.0.1"), e2e.FreeAddress("127.0.0.1")
 			_, port, _ := strings.Cut(address, ":")
 			start(t, e2e.Binary(t), "gateway", "--listen", gateway, "--addr", cluster.Addrs()[0],
-				"--refresh", "--rules", "../../docs/proxies/rules.yaml",
+				"--refresh", "--rules", "../../docs/examples/proxies/rules.yaml",
 				"--url-from", "x-forwarded-uri", "--method-from", "x-forwarded-method")
 			withTLS(t, cluster) // for the application: the gateway knows nodes by their certificates
 			path := t.TempDir() + "/" + file

@@ -1,4 +1,4 @@
-// Package docs_test runs the code that docs/HTTP.md and docs/GATEWAYS.md show or link to, against a cluster.
+// Package docs_test runs the code that docs/reference/http.md and docs/guides/gateway.md show or link to, against a cluster.
 package docs_test
 
 import (
@@ -78,7 +78,7 @@ func TestGuardsInOtherLanguages(t *testing.T) {
 	} {
 		t.Run(c.file, func(t *testing.T) {
 			e2e.Program(t, c.interpreter)
-			code, err := os.ReadFile("../../docs/guards/" + c.file)
+			code, err := os.ReadFile("../../docs/examples/guards/" + c.file)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -109,7 +109,7 @@ func TestCallsByCurl(t *testing.T) {
 	withTLS(t, clienttest.New(t))
 	function, calls := "", 0
 	var first, answer map[string]any
-	for line := range strings.Lines(strings.Join(blocks(t, "HTTP.md", "sh")[1:], "")) {
+	for line := range strings.Lines(strings.Join(blocks(t, "reference/http.md", "sh")[1:], "")) {
 		switch shown, isAnswer := strings.CutPrefix(line, "# "); {
 		case isAnswer:
 			var want map[string]any

@@ -14,7 +14,7 @@ import (
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
-// tour runs the commands that README.md and docs/CLIENT.md tell a newcomer to type, block by block. Only the addresses are changed.
+// tour runs the commands that README.md and docs/guides/go-client.md tell a newcomer to type, block by block. Only the addresses are changed.
 type tour struct {
 	t *testing.T
 	// dir is the folder with the binary.
@@ -107,7 +107,7 @@ func TestTheReadmesFirstTokenWorks(t *testing.T) {
 // The test creates the service in a new folder beside a clone of this repository, with the modules that are already downloaded.
 func TestTheFirstServiceWorks(t *testing.T) {
 	t.Parallel()
-	const document, heading = "docs/CLIENT.md", "## A first service"
+	const document, heading = "docs/guides/go-client.md", "## A first service"
 	o := newTour(t)
 	o.startDev()
 	parent := t.TempDir()

@@ -31,7 +31,7 @@ const (
 	writeInterval  = 40 * time.Millisecond
 )
 
-// TestScale measures three nodes with states of several sizes, and prints the table of docs/PERFORMANCE.md.
+// TestScale measures three nodes with states of several sizes, and prints the table of docs/reference/performance.md.
 func TestScale(t *testing.T) {
 	if *scaleSizes == "" {
 		t.Skip("takes minutes: make scale")

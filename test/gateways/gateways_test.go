@@ -228,7 +228,7 @@ func TestNginxRefusesAForgedUserInALocationWithOwnHeaders(t *testing.T) {
 }
 
 func TestThePageRepairsTheReleasedNginxConfiguration(t *testing.T) {
-	page := (&rig{TB: t}).read("../../docs/GATEWAYS.md")
+	page := (&rig{TB: t}).read("../../docs/guides/gateway.md")
 	_, lines, _ := strings.Cut(page, "```nginx\n")
 	lines, _, _ = strings.Cut(lines, "```")
 	p := proxies[0]

@@ -7,7 +7,7 @@ import "net/http"
 // proxy is a program that asks the gateway, or a stand-in for one that Debian does not have.
 type proxy struct {
 	name    string
-	files   []string // in docs/proxies; the first names the gateway's flags
+	files   []string // in docs/examples/proxies; the first names the gateway's flags
 	main    string   // main.conf, for files that are only a part of the whole configuration
 	command []string
 	standIn func(*rig) http.Handler

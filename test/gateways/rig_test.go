@@ -1,7 +1,7 @@
 //go:build linux
 
 // Package gateways_test sends requests through proxies that ask `keyquorum gateway`. It runs the files in
-// docs/proxies as they stand, except for ports and paths.
+// docs/examples/proxies as they stand, except for ports and paths.
 package gateways_test
 
 import (
@@ -85,7 +85,7 @@ func (p proxy) path(file string) string {
 	if p.released {
 		return "testdata/released/" + file
 	}
-	return "../../docs/proxies/" + file
+	return "../../docs/examples/proxies/" + file
 }
 
 // startGateway runs the command that the proxy's configuration names, with some more rules.

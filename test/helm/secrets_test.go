@@ -28,7 +28,7 @@ const kubectl = `kubectl() {
 // createSecrets runs the manual's first commands, and returns the folder with the CA.
 func createSecrets(t *testing.T, secrets string) string {
 	t.Helper()
-	manual, err := os.ReadFile("../../docs/KUBERNETES.md")
+	manual, err := os.ReadFile("../../docs/operating/kubernetes.md")
 	must(t, err)
 	bin, err := filepath.Abs("../../bin")
 	must(t, err)

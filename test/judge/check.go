@@ -1,6 +1,6 @@
 // Package judge decides from what callers saw whether a cluster kept its promises: P1 to P6 from a history of calls, by a
 // sequential model of a session and by direct checks, and P8 from the audit records of all nodes. The history can come from a
-// simulation or from real nodes. docs/PROTOCOL.md states the promises.
+// simulation or from real nodes. docs/internals/protocol.md states the promises.
 package judge
 
 import (

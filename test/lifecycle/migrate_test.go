@@ -126,7 +126,7 @@ func (s *oldSite) verifies(at, token, want string) {
 	}
 }
 
-// mostUpToDate chooses a node as docs/MIGRATING.md says.
+// mostUpToDate chooses a node as docs/operating/migrating.md says.
 func (s *oldSite) mostUpToDate(names ...string) string {
 	var best, next struct {
 		Node                string

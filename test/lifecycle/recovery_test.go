@@ -111,9 +111,9 @@ func (d *disaster) startGateway() func(token string) int {
 
 var completeBefore = regexp.MustCompile(`complete before +(\S+)`)
 
-// followRunbook runs the commands of docs/BACKUP.md, and returns the time that "backup show" printed.
+// followRunbook runs the commands of docs/operating/backup.md, and returns the time that "backup show" printed.
 func (d *disaster) followRunbook(survivor *e2e.Node, apiTokenID string, keepSessions bool) time.Time {
-	steps := documented(d.t, "BACKUP.md", "Runbook", 6) // five commands, and an alternative to the last
+	steps := documented(d.t, "operating/backup.md", "Runbook", 6) // five commands, and an alternative to the last
 	if keepSessions {
 		steps[4] = steps[5]
 	}

@@ -145,7 +145,7 @@ func TestStartWritesVariablesForEveryReader(t *testing.T) {
 	s.start()
 	s.logIn()
 	s.run("keyquorum status" + withOperatorFile)
-	s.run("grep -q ^KEYQUORUM_ADDR=https:// cluster/app.env") // the programs in docs/HTTP.md need a URL
+	s.run("grep -q ^KEYQUORUM_ADDR=https:// cluster/app.env") // the programs in docs/reference/http.md need a URL
 	s.refuses(withAppEnv+"keyquorum api-token", "permission denied")
 	list := s.run("keyquorum api-token --json" + withOperatorFile)
 	if !strings.Contains(list, `"app"`) || strings.Contains(list, `"expiresAt":"`) {
@@ -231,7 +231,7 @@ func TestStartReplacesARevokedCredentialOnlyOnRequest(t *testing.T) {
 func TestStartGrowsToThreeNodesAsDocumented(t *testing.T) {
 	t.Parallel()
 	s := newStartSite(t)
-	page, err := os.ReadFile("../../docs/OPERATIONS.md")
+	page, err := os.ReadFile("../../docs/operating/cluster.md")
 	s.check(err)
 	section := regexp.MustCompile(`(?s)### Growing to three nodes.*?\n#`).FindString(string(page))
 	section = regexp.MustCompile(`n(\d)\.internal`).ReplaceAllString(section, "127.0.27.$1")

@@ -9,7 +9,7 @@ import (
 
 func TestStartIsRestoredElsewhereAsDocumented(t *testing.T) {
 	t.Parallel()
-	steps := documented(t, "BACKUP.md", "One node", 7)
+	steps := documented(t, "operating/backup.md", "One node", 7)
 	backUp, pack, unpack, adapt := steps[0], steps[1], steps[2], steps[3]
 	serve, show, found := steps[4], steps[5], steps[6]
 	s := newStartSite(t)

@@ -7,6 +7,6 @@
 // P2, P3 and P4. Every rule of the protocol can be switched off by its name, and the model must then find a broken promise.
 // This proves that the rule is needed, and that the model notices when it is missing.
 //
-// Raft's own safety is assumed: there is one log, and only the newest leader commits to it. docs/PROTOCOL.md explains each rule
+// Raft's own safety is assumed: there is one log, and only the newest leader commits to it. docs/internals/protocol.md explains each rule
 // of the protocol under the same name.
 package model

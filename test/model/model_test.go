@@ -99,9 +99,9 @@ func TestBoundsOfRulesAreSound(t *testing.T) {
 	}
 }
 
-// docs/PROTOCOL.md has a table row for each rule, in the order of Rules, and for no other.
+// docs/internals/protocol.md has a table row for each rule, in the order of Rules, and for no other.
 func TestDocumentHasEachRule(t *testing.T) {
-	text, err := os.ReadFile("../../docs/PROTOCOL.md")
+	text, err := os.ReadFile("../../docs/internals/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +111,7 @@ func TestDocumentHasEachRule(t *testing.T) {
 		documented = append(documented, Rule(m[1]))
 	}
 	if !slices.Equal(documented, Rules()) {
-		t.Errorf("docs/PROTOCOL.md has the rules\n%q\nand the model\n%q", documented, Rules())
+		t.Errorf("docs/internals/protocol.md has the rules\n%q\nand the model\n%q", documented, Rules())
 	}
 }
 

@@ -1,6 +1,6 @@
 package model
 
-// Rule is the name of one rule of the protocol. docs/PROTOCOL.md states each rule, and the comments
+// Rule is the name of one rule of the protocol. docs/internals/protocol.md states each rule, and the comments
 // below show what fails without it. In them, A leads first, B may be elected next, and C is behind.
 type Rule string
 

@@ -113,7 +113,7 @@ func selectors(t *testing.T) (all []string) {
 }
 
 func TestEveryMetricIsInTheReference(t *testing.T) {
-	reference := read(t, "../../docs/METRICS.md")
+	reference := read(t, "../../docs/reference/metrics.md")
 	for _, s := range selectors(t) {
 		name, _, _ := strings.Cut(s, "{")
 		row := "| `" + name + "` |"
@@ -121,16 +121,16 @@ func TestEveryMetricIsInTheReference(t *testing.T) {
 			row = "| `" + histogram + "` | histogram |"
 		}
 		if !strings.Contains(reference, row) {
-			t.Errorf("%s is not in docs/METRICS.md", name)
+			t.Errorf("%s is not in docs/reference/metrics.md", name)
 		}
 	}
 }
 
 func TestEveryAlertLinksToItsRunbook(t *testing.T) {
-	const page = "https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#"
+	const page = "https://github.com/keyquorum/keyquorum/blob/main/docs/operating/cluster.md#"
 	var links []string
 	punctuation := regexp.MustCompile(`[^\w -]`)
-	for line := range strings.Lines(read(t, "../../docs/OPERATIONS.md")) {
+	for line := range strings.Lines(read(t, "../../docs/operating/cluster.md")) {
 		if strings.HasPrefix(line, "##") {
 			title := strings.TrimSpace(punctuation.ReplaceAllString(strings.ToLower(line), ""))
 			links = append(links, page+strings.ReplaceAll(title, " ", "-"))
@@ -138,7 +138,7 @@ func TestEveryAlertLinksToItsRunbook(t *testing.T) {
 	}
 	for _, a := range readAlerts(t) {
 		if link := a.Annotations["runbook_url"]; !slices.Contains(links, link) {
-			t.Errorf("%s links to %q, which is no section of docs/OPERATIONS.md", a.Alert, link)
+			t.Errorf("%s links to %q, which is no section of docs/operating/cluster.md", a.Alert, link)
 		}
 		if a.Annotations["summary"] == "" || a.Annotations["description"] == "" ||
 			!slices.Contains([]string{"critical", "warning", "info"}, a.Labels["severity"]) {

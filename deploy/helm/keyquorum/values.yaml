@@ -1,4 +1,4 @@
-# docs/KUBERNETES.md explains the Secrets that these pods need.
+# docs/operating/kubernetes.md explains the Secrets that these pods need.
 
 image:
   repository: "" # required: where you have pushed the image
@@ -37,7 +37,7 @@ gateway:
   enabled: false
   replicas: 2
   args: [] # more flags of "keyquorum gateway"
-  rules: [] # see docs/RULES.md; changes need no restart
+  rules: [] # see docs/guides/gateway-rules.md; changes need no restart
   roles: [verifier] # of its certificate from cert-manager; --refresh needs refresher too
   resources:
     requests: {cpu: 100m, memory: 256Mi}

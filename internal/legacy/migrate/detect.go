@@ -28,7 +28,7 @@ func Check(dir string) error {
 		return nil
 	}
 	return fmt.Errorf(`data directory %s: %w, because %s: run "keyquorum migrate --data-dir %[1]s --keyring FILE"; `+
-		`in a cluster, only one node is migrated and the others join empty: see docs/MIGRATING.md`, dir, ErrNeeded, why)
+		`in a cluster, only one node is migrated and the others join empty: see docs/operating/migrating.md`, dir, ErrNeeded, why)
 }
 
 // isOld opens the log only if there is no snapshot, so a node with a large log starts as fast as without this check.

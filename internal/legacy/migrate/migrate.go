@@ -110,7 +110,7 @@ func (m Migration) begin(ctx context.Context) (*Summary, error) {
 	if !m.DryRun && !m.MostUpToDate && !summary.SoleVoter() {
 		return summary, fmt.Errorf(`%s belongs to a cluster and may lack revocations, so nothing was changed: `+
 			`compare the voters with "keyquorum migrate --dry-run", then convert only one, with --most-up-to-date `+
-			`(see docs/MIGRATING.md)`, summary.Node)
+			`(see docs/operating/migrating.md)`, summary.Node)
 	}
 	if err := m.replace(old.state); err != nil {
 		return summary, fmt.Errorf("data directory %s: %w", m.Dir, err)

@@ -14,7 +14,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/legacy/migrate/logpb"
 )
 
-// snapshotStart is the magic and format 1. The frame of snapshots has not changed since 1cfdf08: see docs/FORMATS.md.
+// snapshotStart is the magic and format 1. The frame of snapshots has not changed since 1cfdf08: see docs/internals/formats.md.
 const snapshotStart = "KQSNAP\r\n\x00\x00\x00\x01"
 
 // readSnapshot returns the state in a snapshot of 1cfdf08.

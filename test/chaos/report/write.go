@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// Verdict is the result of a run regarding the promises in docs/PROTOCOL.md. Its number is the exit status of the program.
+// Verdict is the result of a run regarding the promises in docs/internals/protocol.md. Its number is the exit status of the program.
 type Verdict int
 
 // The verdicts. Unknown means that no promise was seen to be broken, but that the run proves nothing.

@@ -152,9 +152,9 @@ func TestEachRuleMatters(t *testing.T) {
 	}
 }
 
-// The table in docs/PROTOCOL.md has each rule, in the order of Rules, and no other.
+// The table in docs/internals/protocol.md has each rule, in the order of Rules, and no other.
 func TestDocumentHasEachRule(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/PROTOCOL.md")
+	text, err := os.ReadFile("../../../docs/internals/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,6 +168,6 @@ func TestDocumentHasEachRule(t *testing.T) {
 		all = append(all, rule.String())
 	}
 	if !slices.Equal(documented, all) {
-		t.Errorf("docs/PROTOCOL.md has the rules\n%q\nand the model\n%q", documented, all)
+		t.Errorf("docs/internals/protocol.md has the rules\n%q\nand the model\n%q", documented, all)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 )
 
-// Rule is the name of one rule of the protocol, or of several, as a bit mask. docs/PROTOCOL.md has a table of them.
+// Rule is the name of one rule of the protocol, or of several, as a bit mask. docs/internals/protocol.md has a table of them.
 type Rule uint64
 
 // The rules of the caller, of the node, and of the leader. In the examples, A leads, B is behind, and the client C has

@@ -18,7 +18,7 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// Exit codes, which scripts may rely on: see docs/CLI.md.
+// Exit codes, which scripts may rely on: see docs/reference/cli.md.
 const (
 	exitDone = 0
 	// exitNo: the token is not valid, or the cluster or this machine refused the request.

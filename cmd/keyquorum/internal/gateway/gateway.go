@@ -1,6 +1,6 @@
 // Package gateway tells proxies and frameworks whether a request has a valid token. It serves the sub-requests of
 // proxies, CORS preflights, watches, and OAuth 2.0 refresh, introspection and revocation. It is a client of the
-// cluster, and usually verifies tokens from its cache. docs/GATEWAY_REFERENCE.md is for users.
+// cluster, and usually verifies tokens from its cache. docs/reference/gateway.md is for users.
 package gateway
 
 import (

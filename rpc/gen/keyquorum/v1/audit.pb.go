@@ -57,7 +57,7 @@ type AuditRecord struct {
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// The changed settings, or the changed fields of a member's record.
 	Changes []*AuditRecord_Change `protobuf:"bytes,14,rep,name=changes,proto3" json:"changes,omitempty"`
-	// SHA-256 of the previous record's hash and this record's encoding, in hexadecimal (docs/FORMATS.md).
+	// SHA-256 of the previous record's hash and this record's encoding, in hexadecimal (docs/internals/formats.md).
 	Hash          string `protobuf:"bytes,15,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1,7 +1,7 @@
 // Package rules reads the gateway's rule files and decides what a request needs. It does not use the network.
 //
 // Proxies and applications disagree on what a path means. So a rule that restricts applies if any reading of the path
-// may match, and a page is open only if every reading certainly matches. docs/RULES.md is for users.
+// may match, and a page is open only if every reading certainly matches. docs/guides/gateway-rules.md is for users.
 package rules
 
 import (
