@@ -1,0 +1,82 @@
+package testkit
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/filelock"
+)
+
+// Root returns the absolute path of a file or folder of the repository, or without a name that of the repository.
+func Root(name ...string) string { return filepath.Join(root, filepath.Join(name...)) }
+
+// root is found before any test can change the working directory.
+var root = func() string {
+	dir, _ := os.Getwd()
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "cmd", "keyquorum", "main.go")); err == nil {
+			break
+		}
+	}
+	return dir
+}()
+
+// Binary returns the path of the keyquorum binary. All test processes share one file in Go's build cache: the first
+// links it, and the others find it up to date.
+func Binary(t testing.TB) string {
+	t.Helper()
+	path, err := binary()
+	if err != nil {
+		t.Fatalf("build the binary: %v", err)
+	}
+	return path
+}
+
+var binary = sync.OnceValues(func() (string, error) {
+	settings, err := goCommand("env", "GOCACHE", "GOFLAGS", "CGO_ENABLED")
+	if err != nil {
+		return "", err
+	}
+	cache, _, _ := strings.Cut(settings, "\n")
+	dir := filepath.Join(cache, "keyquorum", fmt.Sprintf("%.8x", sha256.Sum256([]byte(root+settings))))
+	if err := errors.Join(os.MkdirAll(dir, 0o750), noteSources()); err != nil {
+		return "", err
+	}
+	lock, err := os.Create(filepath.Join(dir, "lock")) //nolint:gosec // G304: in Go's own cache
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	Within(10*Timeout, func() bool { return !errors.Is(filelock.Lock(lock), filelock.ErrInUse) })
+	_, err = goCommand("build", "-o", dir, "./cmd/keyquorum")
+	return filepath.Join(dir, "keyquorum"), err
+})
+
+func goCommand(args ...string) (string, error) {
+	cmd := exec.Command("go", args...) //nolint:noctx,gosec // it ends with the build; the arguments are ours
+	cmd.Dir = root
+	out, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("%w\n%s", err, exit.Stderr)
+	}
+	return string(out), err
+}
+
+// noteSources reads the folders of the binary's source code. go test reuses a cached result if the files that the tests
+// opened have not changed, and it does not see what go build opens.
+func noteSources() error {
+	return filepath.WalkDir(root, func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && (entry.Name() == ".git" || entry.Name() == "bin") {
+			return filepath.SkipDir
+		}
+		return err
+	})
+}
