@@ -24,7 +24,7 @@ COMPOSE  ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compos
 # What has to build for wasip1 too, which keeps what only a real operating system has out of it.
 WASI_PKGS := ./fsm/... ./node/... ./rpc/... ./client/...
 # Where generated code is, and nothing else.
-GENERATED := rpc/gen internal/legacy/api/oldpb internal/legacy/migrate/logpb fsm/testdata/log.binpb
+GENERATED := rpc/gen internal/compat/oldapi/oldpb internal/compat/migrate/logpb fsm/testdata/log.binpb
 # The released commit that `make compat` compares with, and where it is checked out.
 RELEASED  ?= 59e7691
 RELEASES  := $(CURDIR)/bin/_released
@@ -316,7 +316,7 @@ wasip1: ## Build what has to run on wasip1
 
 # $(call generate,DIR) generates the code for the RPCs, and compiles log.proto for the tests of fsm.
 generate = PATH="$(TOOLS):$$PATH" $(BUF) generate rpc/proto --output $(1) && \
-	PATH="$(TOOLS):$$PATH" $(BUF) generate internal/legacy/proto --output $(1) && mkdir -p $(1)/fsm/testdata && \
+	PATH="$(TOOLS):$$PATH" $(BUF) generate internal/compat/proto --output $(1) && mkdir -p $(1)/fsm/testdata && \
 	$(BUF) build fsm/proto --as-file-descriptor-set --exclude-source-info --output $(1)/fsm/testdata/log.binpb
 
 .PHONY: generate

@@ -2,7 +2,7 @@ version: v2
 modules:
   - path: rpc/proto
   - path: fsm/proto
-  - path: internal/legacy/proto
+  - path: internal/compat/proto
 lint:
   use:
     - STANDARD

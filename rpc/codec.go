@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 	"github.com/keyquorum/keyquorum/internal/fault"
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -22,8 +22,8 @@ type codec struct {
 }
 
 var codecs = []codec{
-	{"json", legacy.AppendJSON, decodeJSON},
-	{"json; charset=utf-8", legacy.AppendJSON, decodeJSON},
+	{"json", oldapi.AppendJSON, decodeJSON},
+	{"json; charset=utf-8", oldapi.AppendJSON, decodeJSON},
 	{"proto", proto.MarshalOptions{}.MarshalAppend, decodeBinary},
 }
 
@@ -75,7 +75,7 @@ func decodeBinary(data []byte, m proto.Message) error {
 	if err := (counts{}).check(data, m.ProtoReflect().Descriptor(), 0); err != nil {
 		return err
 	}
-	if err := legacy.CheckBinary(data, m); err != nil {
+	if err := oldapi.CheckBinary(data, m); err != nil {
 		return err
 	}
 	opts := proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: decodeDepth}

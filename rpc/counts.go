@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 	"github.com/keyquorum/keyquorum/internal/fault"
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
 	"github.com/keyquorum/keyquorum/internal/token"
 	"github.com/keyquorum/keyquorum/rpc/jsoncodec"
 )
@@ -25,7 +25,7 @@ const (
 
 func decodeJSON(data []byte, m proto.Message) error {
 	limits := jsoncodec.Limits{List: maxEntries, Total: maxClaimEntries + maxEntries}
-	return legacy.DecodeJSON(limits.Unmarshal, data, m)
+	return oldapi.DecodeJSON(limits.Unmarshal, data, m)
 }
 
 // counts has the number of entries of each list and map in a binary request. They add up over the whole request,

@@ -10,9 +10,9 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
@@ -180,8 +180,8 @@ func (e *edge) classify(r *http.Request, c *call) (route, bool) {
 
 func (e *edge) answer(w http.ResponseWriter, r *http.Request, to route, known bool) {
 	switch {
-	case r.URL.Path == legacy.WatchRoute: // within the limit and the timeout of unknown requests
-		legacy.Watch(e, w, r)
+	case r.URL.Path == oldapi.WatchRoute: // within the limit and the timeout of unknown requests
+		oldapi.Watch(e, w, r)
 	case r.URL.Path == "/" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
 		greet(w)
 	case !known:

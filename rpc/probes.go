@@ -9,8 +9,8 @@ import (
 	"connectrpc.com/connect"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
 )
 
 const livePath, readyPath, metricsPath = "/livez", "/readyz", "/metrics"
@@ -46,7 +46,7 @@ func ProbeHandler(cfg Config) http.Handler {
 }
 
 func newProbes(cfg Config, who access) *probes {
-	gathered := promhttp.HandlerFor(legacy.Metrics(cfg.Registry),
+	gathered := promhttp.HandlerFor(oldapi.Metrics(cfg.Registry),
 		promhttp.HandlerOpts{MaxRequestsInFlight: maxGathering})
 	return &probes{
 		cfg: cfg, access: who, texts: newLimit("probe", maxRefusals), scrapes: newLimit("metrics", maxScrapes),

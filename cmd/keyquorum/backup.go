@@ -13,7 +13,7 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/backup"
 	"github.com/keyquorum/keyquorum/internal/backup/stopped"
-	"github.com/keyquorum/keyquorum/internal/legacy/migrate"
+	"github.com/keyquorum/keyquorum/internal/compat/migrate"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/seal"

@@ -23,7 +23,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
@@ -76,7 +76,7 @@ func (n *fakeNode) handler() http.Handler {
 type wireJSON struct{}
 
 func (wireJSON) Name() string                  { return "json" }
-func (wireJSON) Marshal(m any) ([]byte, error) { return legacy.AppendJSON(nil, m.(proto.Message)) }
+func (wireJSON) Marshal(m any) ([]byte, error) { return oldapi.AppendJSON(nil, m.(proto.Message)) }
 func (wireJSON) Unmarshal(data []byte, m any) error {
 	return jsoncodec.Unmarshal(data, m.(proto.Message))
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -103,7 +103,7 @@ type legacyExpectedKey struct {
 
 func (c *legacyExpectedKey) Check() []string {
 	if c.ExpectedKeyID != "" {
-		return []string{"--expected-key-id: " + legacy.NoExpectedKey}
+		return []string{"--expected-key-id: " + oldapi.NoExpectedKey}
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/certs"
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 )
 
 type legacyCA struct {
@@ -80,5 +80,5 @@ type legacyClientCert struct {
 }
 
 func (c *legacyClientCert) Check() []string {
-	return c.check(nil, legacy.WithRevoker(c.Role, "issuer", "revoker"))
+	return c.check(nil, oldapi.WithRevoker(c.Role, "issuer", "revoker"))
 }

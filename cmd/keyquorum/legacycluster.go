@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -58,7 +58,7 @@ func (c *legacySettings) Check() (faults []string) {
 		faults = append(faults, "--"+fault)
 	}
 	if c.MaxRetiringKeys != nil {
-		faults = append(faults, "--max-retiring-keys: "+legacy.NoRetiringKeys)
+		faults = append(faults, "--max-retiring-keys: "+oldapi.NoRetiringKeys)
 	}
 	return faults
 }

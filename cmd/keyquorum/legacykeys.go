@@ -7,8 +7,8 @@ import (
 	"math"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
-	"github.com/keyquorum/keyquorum/internal/legacy/api/oldpb"
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi/oldpb"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -25,9 +25,9 @@ type legacyGetKeys struct {
 
 func (c *legacyGetKeys) Run(ctx context.Context, s *cli.Session) error {
 	res, err := c.Client.Sessions(ctx, &v1.SessionsRequest{User: c.Subject})
-	keys := legacy.Keys(res.GetSessions()...)
+	keys := oldapi.Keys(res.GetSessions()...)
 	if err == nil && len(keys) == 0 {
-		return fmt.Errorf("%w: %w", rpcclient.ErrNotFound, legacy.ErrNoKeys)
+		return fmt.Errorf("%w: %w", rpcclient.ErrNotFound, oldapi.ErrNoKeys)
 	}
 	return s.Answer(&oldpb.GetResponse{Keys: keys, Revision: res.GetRevision()}, err, func(out *cli.Printer) {
 		var rows [][]string
@@ -49,7 +49,7 @@ func (c *legacyListKeys) Run(ctx context.Context, s *cli.Session) error {
 	for left := cmp.Or(c.Limit, math.MaxInt); left > 0; {
 		req.PageSize = int32(min(left, 1000))
 		res, err := c.Client.ListSessions(ctx, req)
-		page := legacy.Subjects(res)
+		page := oldapi.Subjects(res)
 		err = s.Answer(page, err, func(out *cli.Printer) {
 			var rows [][]string
 			for _, user := range page.GetSubjects() {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
-	"github.com/keyquorum/keyquorum/internal/legacy/migrate"
+	"github.com/keyquorum/keyquorum/internal/compat/migrate"
 )
 
 type migrateCommand struct {

@@ -19,10 +19,10 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/auditfile"
 	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/compat/migrate"
 	"github.com/keyquorum/keyquorum/internal/conns"
 	"github.com/keyquorum/keyquorum/internal/datadir"
 	"github.com/keyquorum/keyquorum/internal/gossip"
-	"github.com/keyquorum/keyquorum/internal/legacy/migrate"
 	"github.com/keyquorum/keyquorum/internal/refusal"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/node"

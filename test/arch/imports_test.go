@@ -41,7 +41,7 @@ var layers = []layer{
 		"it is what the package client stands on, and must not carry the server either",
 	},
 	{
-		"internal/legacy/api", append([]string{"internal/legacy/api", "rpc/gen", "rpc/jsoncodec"}, leaves...),
+		"internal/compat/oldapi", append([]string{"internal/compat/oldapi", "rpc/gen", "rpc/jsoncodec"}, leaves...),
 		"it only translates messages, so an old route cannot bypass roles, limits or the audit",
 	},
 	{"internal/testkit", []string{"internal/filelock"}, "the tests of every package import it"},
@@ -59,7 +59,7 @@ var layers = []layer{
 	{
 		"rpc",
 		append([]string{
-			"rpc", "fsm", "internal/duration", "internal/legacy/api", "internal/oldnode", "internal/plainfile",
+			"rpc", "fsm", "internal/duration", "internal/compat/oldapi", "internal/oldnode", "internal/plainfile",
 			"internal/token",
 		}, leaves...),
 		"the wire surface knows a node by the interfaces that it declares itself",
@@ -84,7 +84,7 @@ var layers = []layer{
 		"it reads a data directory as a node would, without running one",
 	},
 	{
-		"internal/legacy/migrate",
+		"internal/compat/migrate",
 		[]string{"internal", "fsm", "node/consensus/raftstore", "node/keyring"},
 		"it converts a data directory without running a node",
 	},
@@ -148,7 +148,7 @@ var vendors = []vendor{
 	{
 		"github.com/hashicorp/raft",
 		[]string{
-			"fsm", "node", "internal/seed", "internal/datadir", "internal/backup/stopped", "internal/legacy/migrate",
+			"fsm", "node", "internal/seed", "internal/datadir", "internal/backup/stopped", "internal/compat/migrate",
 			"cmd", "client/clienttest", "test",
 		},
 		"raft sits behind the node; fsm and the stores implement its interfaces",
@@ -167,7 +167,7 @@ var vendors = []vendor{
 	{"github.com/rogpeppe/go-internal", []string{"test"}, "it runs scripts in tests, and is in no binary"},
 	{
 		"connectrpc.com/connect",
-		[]string{"rpc", "node", "internal/legacy/api", "internal/oldnode", "internal/rpcclient", "cmd", "test"},
+		[]string{"rpc", "node", "internal/compat/oldapi", "internal/oldnode", "internal/rpcclient", "cmd", "test"},
 		"neither the replicated state nor a leaf knows of the wire",
 	},
 }

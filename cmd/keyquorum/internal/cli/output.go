@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	legacy "github.com/keyquorum/keyquorum/internal/legacy/api"
+	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 )
 
 // Printer writes to one of the standard streams, in colour if that is a terminal, and remembers the first error.
@@ -86,7 +86,7 @@ func (p *Printer) JSON(answer any) error {
 func JSON(answer any) (string, error) {
 	encode := json.Marshal
 	if m, ok := answer.(proto.Message); ok {
-		encode = func(any) ([]byte, error) { return legacy.AppendJSON(nil, m) }
+		encode = func(any) ([]byte, error) { return oldapi.AppendJSON(nil, m) }
 	}
 	b, err := encode(answer)
 	if err != nil {
