@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -109,7 +110,7 @@ func listen(t *testing.T, address, program string, args ...string) {
 	cmd.Stderr, cmd.WaitDelay = t.Output(), timeout
 	must(t, cmd.Start())
 	t.Cleanup(func() { cmd.Wait() })
-	e2e.Await(t, program+" to listen", func() bool {
+	testkit.Await(t, program+" to listen", func() bool {
 		conn, err := net.Dial("tcp", address)
 		return err == nil && conn.Close() == nil
 	})

@@ -7,6 +7,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -26,7 +27,7 @@ func TestSubdomainsShareALogin(t *testing.T) {
 	if program == "" {
 		t.Skipf("%s names no browser: `make browser-test` runs this with Chromium", browserVariable)
 	}
-	keyquorum := e2e.Binary(t)
+	keyquorum := testkit.Binary(t)
 	for name, serve := range map[string]func(site, *testing.T){
 		"Go middleware": site.serveGo, "nginx, gateway and Python": site.servePython,
 	} {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 	"github.com/keyquorum/keyquorum/test/internal/browsers"
@@ -49,7 +50,7 @@ func TestFiveTabsStayLoggedInAcrossExpiriesAndKilledLeaders(t *testing.T) {
 			t.Fatal("the refresh cookie is not replaced")
 		}
 		leader, old := c.Leader(), s.cookie(client.DefaultCookieName)
-		e2e.Await(t, "the access cookie to expire", func() bool {
+		testkit.Await(t, "the access cookie to expire", func() bool {
 			return old == "" || s.cookie(client.DefaultCookieName) != old
 		})
 		if rounds%2 == 1 {

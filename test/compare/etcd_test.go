@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -75,7 +76,7 @@ var sessionRecord = strings.Repeat("x", 32+16+2*8)
 func (s *site) putAtLeader() call {
 	e := s.etcd()
 	var leader *clientv3.Client
-	e2e.Await(s.t, "a leader of etcd", func() bool {
+	testkit.Await(s.t, "a leader of etcd", func() bool {
 		leader = e.leader()
 		return leader != nil
 	})

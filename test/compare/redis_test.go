@@ -12,6 +12,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"github.com/redis/rueidis"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -46,7 +47,7 @@ func (s *site) startRedis() *redis {
 func (s *site) connect(r *redis, option rueidis.ClientOption) (c rueidis.Client) {
 	option.InitAddress, option.TLSConfig, option.ForceSingleClient = []string{r.address}, s.peerTLS(), true
 	var err error
-	e2e.Within(e2e.Timeout, func() bool {
+	testkit.Within(testkit.Timeout, func() bool {
 		c, err = rueidis.NewClient(option)
 		return err == nil
 	})

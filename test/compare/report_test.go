@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // result is a row of a table.
@@ -121,7 +121,7 @@ func (r report) write(dir string) error {
 func method(t *testing.T) string {
 	t.Helper()
 	version := func(program string, args ...string) string {
-		out, err := exec.CommandContext(t.Context(), e2e.Program(t, program), args...).Output()
+		out, err := exec.CommandContext(t.Context(), testkit.Program(t, program), args...).Output()
 		check(t, err)
 		return string(regexp.MustCompile(`\d+\.\d+\.\d+`).Find(out))
 	}

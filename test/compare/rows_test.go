@@ -13,7 +13,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/keyquorum/keyquorum/client"
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // verifier verifies its side's token of a session, and checks that it names the session's user.
@@ -72,7 +72,7 @@ const warmUpTokens = 64
 // leased returns a new client that has connections and a lease, and has seen no tokens but the first warmUpTokens.
 func (s *site) leased() ourVerifier {
 	kq := ourVerifier{s.newClient()}
-	e2e.Await(s.t, "the client to use its cache", func() bool {
+	testkit.Await(s.t, "the client to use its cache", func() bool {
 		s.run(load{warmUpTokens, warmUpTokens, unlimited}, inOrder(kq, s.sessions))
 		return kq.Stats().Hits > 0
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -128,7 +129,7 @@ func (s *site) spawn(program string, args ...string) int {
 	log, err := os.Create(filepath.Join(s.t.TempDir(), "log"))
 	check(s.t, err)
 	defer log.Close()
-	cmd := exec.CommandContext(background, e2e.Program(s.t, program), args...)
+	cmd := exec.CommandContext(background, testkit.Program(s.t, program), args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = []string{}, log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	check(s.t, cmd.Start())

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // errWrong marks an answer that no load on the machine excuses.
@@ -33,7 +33,7 @@ func (c call) repeated() call {
 			return err == nil || errors.Is(err, errWrong)
 		}
 		if !done() {
-			e2e.Within(e2e.Timeout, done)
+			testkit.Within(testkit.Timeout, done)
 		}
 		return err
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1/peerv1connect"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -85,7 +86,7 @@ func TestAbusedPortsServeOn(t *testing.T) {
 		load.Await(10)
 		for _, n := range c.Nodes {
 			n.AwaitReady()
-			e2e.Await(t, n.Name+" to have closed its files", func() bool { return openFiles(t, n) <= before[n].files+spareFiles })
+			testkit.Await(t, n.Name+" to have closed its files", func() bool { return openFiles(t, n) <= before[n].files+spareFiles })
 		}
 		a.join(t, leader)
 		if after := memberList(c); !slices.Equal(members, after) {

@@ -31,6 +31,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/datadir"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -134,7 +135,7 @@ func (s *story) tell(t *testing.T) {
 // cli calls the cluster with the command line.
 func (s *story) cli(t *testing.T, args ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), e2e.Binary(t), append(args, "--addr", s.c.Leader().Addr())...)
+	cmd := exec.CommandContext(t.Context(), testkit.Binary(t), append(args, "--addr", s.c.Leader().Addr())...)
 	for name, value := range s.c.Env() {
 		cmd.Env = append(cmd.Env, name+"="+value)
 	}
@@ -159,7 +160,7 @@ func (s *story) issue(t *testing.T, api *rpcclient.Client, subject string) {
 	token := issue(t, api, subject)
 	s.tokens = append(s.tokens, token)
 	for _, n := range s.c.Running() {
-		e2e.Await(t, n.Name+" to accept a token", func() bool {
+		testkit.Await(t, n.Name+" to accept a token", func() bool {
 			res, err := n.API().Verify(t.Context(), &v1.VerifyRequest{Token: token})
 			return err == nil && res.GetValid()
 		})
@@ -178,7 +179,7 @@ func (s *story) work(t *testing.T, api *rpcclient.Client) {
 	s.issue(t, api, subject(0))
 	ctx := t.Context()
 	var err error
-	e2e.Await(t, "keys to be rotated, and sessions to end", func() bool {
+	testkit.Await(t, "keys to be rotated, and sessions to end", func() bool {
 		_, err = api.Rotate(ctx, &v1.RotateRequest{User: subject(1)})
 		if err == nil {
 			_, err = api.Revoke(ctx, &v1.RevokeRequest{User: subject(2)})
@@ -235,13 +236,13 @@ func (s *story) expiry(t *testing.T, api *rpcclient.Client) {
 	}
 	s.tokens = append(s.tokens, res.GetToken())
 	first := s.activeKey(t, api, "brief")
-	e2e.Await(t, "a key to be rotated at an expiry", func() bool { return s.activeKey(t, api, "brief") != first })
+	testkit.Await(t, "a key to be rotated at an expiry", func() bool { return s.activeKey(t, api, "brief") != first })
 }
 
 func (s *story) activeKey(t *testing.T, api *rpcclient.Client, subject string) string {
 	t.Helper()
 	var id string
-	e2e.Await(t, "the keys of "+subject, func() bool { // the node that is asked may be a little behind
+	testkit.Await(t, "the keys of "+subject, func() bool { // the node that is asked may be a little behind
 		res, err := api.ListSessions(t.Context(), &v1.SessionServiceListRequest{PageSize: 1000})
 		for _, one := range res.GetSessions() {
 			if one.GetUser() == subject {
@@ -257,7 +258,7 @@ func (s *story) activeKey(t *testing.T, api *rpcclient.Client, subject string) s
 func (s *story) behind(t *testing.T, api *rpcclient.Client) {
 	t.Helper()
 	leader, behind := s.c.Nodes[1], s.c.Nodes[2]
-	e2e.Await(t, leader.Name+" to lead", func() bool {
+	testkit.Await(t, leader.Name+" to lead", func() bool {
 		_, _ = api.TransferLeadership(t.Context(), &v1.TransferLeadershipRequest{Node: leader.Name})
 		return s.c.Leader() == leader
 	})
@@ -267,13 +268,13 @@ func (s *story) behind(t *testing.T, api *rpcclient.Client) {
 		s.issue(t, api, fmt.Sprint("missed-", missed))
 	}
 	before, had := newestSnapshot(t, leader).index, newestSnapshot(t, behind).index
-	e2e.Await(t, "the log to be compacted", func() bool {
+	testkit.Await(t, "the log to be compacted", func() bool {
 		s.issue(t, api, "missed")
 		return newestSnapshot(t, leader).index > before
 	})
 	behind.Start()
 	behind.AwaitReady()
-	e2e.Await(t, behind.Name+" to be sent a snapshot", func() bool { return newestSnapshot(t, behind).index > had })
+	testkit.Await(t, behind.Name+" to be sent a snapshot", func() bool { return newestSnapshot(t, behind).index > had })
 	if !strings.Contains(behind.Log(), "nstalled remote snapshot") {
 		t.Errorf("%s was not sent a snapshot", behind.Name)
 	}
@@ -288,7 +289,7 @@ func (s *story) rotateMaster(t *testing.T, api *rpcclient.Client) {
 	}
 	old := before.GetMasterKeys()[0].GetId()
 	s.cli(t, "keyring", "rotate", s.c.Keyring())
-	e2e.Await(t, "all keys to be sealed anew", func() bool {
+	testkit.Await(t, "all keys to be sealed anew", func() bool {
 		status, err := api.KeyringStatus(t.Context())
 		if err != nil || status.GetKeysToRewrap() > 0 || len(status.GetMasterKeys()) != 2 {
 			return false

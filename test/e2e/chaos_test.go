@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -126,7 +127,7 @@ func TestNoVerificationFailsWhileAllAddressesChangeButOne(t *testing.T) {
 		n.Move()
 		n.Start()
 		n.AwaitReady()
-		e2e.Await(t, "the client to learn of "+n.Name+"'s new address", func() bool { return knows(api, n) })
+		testkit.Await(t, "the client to learn of "+n.Name+"'s new address", func() bool { return knows(api, n) })
 		load.Await(watched())
 	}
 	load.Phase("n1, which stayed, is killed")

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/chaos/sidecar"
 	"github.com/keyquorum/keyquorum/test/e2e"
@@ -57,22 +58,22 @@ func TestClocksOfAllNodesThatWereAhead(t *testing.T) {
 	}
 
 	// Nodes go back to the time that their clocks showed for most of their life.
-	e2e.Await(t, "the clocks to have been right for longer than they will be wrong", func() bool {
+	testkit.Await(t, "the clocks to have been right for longer than they will be wrong", func() bool {
 		return time.Since(before.GetIssuedAt().AsTime()) > 15*time.Second
 	})
 	right := ahead(t, c, 23*time.Hour)
 	var meanwhile *v1.IssueResponse
-	e2e.Await(t, "a token that is dated ahead", func() bool {
+	testkit.Await(t, "a token that is dated ahead", func() bool {
 		meanwhile, err = logIn("meanwhile")
 		return err == nil && time.Until(meanwhile.GetIssuedAt().AsTime()) > 22*time.Hour
 	})
 	right()
-	e2e.Await(t, "the status to say that the time will be set back", func() bool {
+	testkit.Await(t, "the status to say that the time will be set back", func() bool {
 		status, err := c.Leader().Status()
 		return err == nil && strings.Contains(status.GetClock().GetAdvice(), "will be set back")
 	})
 	var after *v1.IssueResponse
-	if !e2e.Within(2*time.Minute, func() bool { after, err = logIn("after"); return err == nil }) {
+	if !testkit.Within(2*time.Minute, func() bool { after, err = logIn("after"); return err == nil }) {
 		t.Fatalf("two minutes after the clocks were right again: %v", err)
 	}
 	if ahead := time.Until(after.GetIssuedAt().AsTime()); ahead > time.Second {

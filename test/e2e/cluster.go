@@ -13,6 +13,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -72,7 +73,7 @@ func prepare(t testing.TB, nodes int, ca *authority) *Cluster {
 	c := &Cluster{t: t, dir: t.TempDir(), ca: ca}
 	t.Cleanup(c.end)
 	making := launch(t, filepath.Join(c.dir, "keyring.log"), "", nil, "keyring", "init", c.Keyring())
-	if code := making.exit(t, Timeout); code != 0 {
+	if code := making.exit(t, testkit.Timeout); code != 0 {
 		t.Fatalf("keyring init exits %d", code)
 	}
 	for range nodes {
@@ -115,7 +116,7 @@ func (c *Cluster) Found() {
 	for _, n := range c.Nodes {
 		n.Launch()
 	}
-	Await(c.t, "the cluster to be founded", func() bool {
+	testkit.Await(c.t, "the cluster to be founded", func() bool {
 		_, err := c.Nodes[0].API().Init(c.ctx(), &v1.InitRequest{})
 		return err == nil
 	})
@@ -138,7 +139,7 @@ func (c *Cluster) Env() map[string]string {
 // AwaitVoters waits until the leader reports the given number of voters.
 func (c *Cluster) AwaitVoters(want int) {
 	c.t.Helper()
-	Await(c.t, fmt.Sprintf("%d voters", want), func() bool {
+	testkit.Await(c.t, fmt.Sprintf("%d voters", want), func() bool {
 		voters := 0
 		for _, m := range c.Members() {
 			if m.GetRole() == v1.Member_VOTER {
@@ -153,7 +154,7 @@ func (c *Cluster) AwaitVoters(want int) {
 func (c *Cluster) Members() []*v1.Member {
 	c.t.Helper()
 	var members []*v1.Member
-	Await(c.t, "the leader to list the members", func() bool {
+	testkit.Await(c.t, "the leader to list the members", func() bool {
 		res, err := c.Leader().API().Members(c.ctx())
 		members = res.GetMembers()
 		return err == nil
@@ -165,7 +166,7 @@ func (c *Cluster) Members() []*v1.Member {
 func (c *Cluster) Leader() *Node {
 	c.t.Helper()
 	var leader *Node
-	Await(c.t, "a leader", func() bool {
+	testkit.Await(c.t, "a leader", func() bool {
 		leader = c.leading()
 		return leader != nil
 	})

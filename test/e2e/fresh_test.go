@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -82,7 +83,7 @@ func standStill(t *testing.T, c *e2e.Cluster, n *e2e.Node, subject string) {
 	revokeElsewhere(t, c, n, subject)
 	// A state is fresh for a time that starts with the last answer of the leader, which came before the pause. So the
 	// revocation can be final a little earlier than this.
-	e2e.Await(t, "it to have stood still for longer than its state is fresh", func() bool { return time.Since(paused) > bound })
+	testkit.Await(t, "it to have stood still for longer than its state is fresh", func() bool { return time.Since(paused) > bound })
 	stood := time.Since(paused)
 	n.Resume()
 	refused := 0
@@ -116,7 +117,7 @@ func revokeElsewhere(t *testing.T, c *e2e.Cluster, paused *e2e.Node, subject str
 	}
 	api := c.ClientOf(addresses, rpcclient.WithoutDiscovery())
 	defer api.Close()
-	e2e.Await(t, "a revocation", func() bool {
+	testkit.Await(t, "a revocation", func() bool {
 		_, err := api.Revoke(t.Context(), &v1.RevokeRequest{User: subject})
 		return err == nil
 	})
@@ -125,7 +126,7 @@ func revokeElsewhere(t *testing.T, c *e2e.Cluster, paused *e2e.Node, subject str
 func issue(t testing.TB, api *rpcclient.Client, subject string) string {
 	t.Helper()
 	var token string
-	e2e.Await(t, "a token", func() bool {
+	testkit.Await(t, "a token", func() bool {
 		res, err := api.Issue(t.Context(), &v1.IssueRequest{User: subject})
 		token = res.GetToken()
 		return err == nil

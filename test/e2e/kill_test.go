@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -139,7 +140,7 @@ func (w *writers) awaitWrites() {
 	for i := range w.done {
 		before[i] = w.done[i].Load()
 	}
-	e2e.Await(w.t, "each writer to write", func() bool {
+	testkit.Await(w.t, "each writer to write", func() bool {
 		for i := range w.done {
 			if !revokes(i) && w.done[i].Load() < before[i]+5 {
 				return false

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -120,7 +121,7 @@ func checkBatch(t testing.TB, n *Node, batch []*entry) {
 		req.Tokens = append(req.Tokens, e.token)
 	}
 	var res *v1.VerifyBatchResponse
-	Await(t, n.Name+" to judge tokens", func() bool {
+	testkit.Await(t, n.Name+" to judge tokens", func() bool {
 		var err error
 		res, err = n.API().VerifyBatch(context.WithoutCancel(t.Context()), req)
 		return err == nil && !slices.ContainsFunc(res.GetResults(), func(r *v1.VerifyBatchResponse_Result) bool { return r.GetVerdict() == nil })

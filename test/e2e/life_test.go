@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -40,7 +41,7 @@ func write(t *testing.T, l *e2e.Ledger, api *rpcclient.Client, users string, cou
 // revoke repeats the revocation until it succeeds, as a caller does after an error without a definite outcome.
 func revoke(t *testing.T, l *e2e.Ledger, api *rpcclient.Client, subject string) {
 	t.Helper()
-	e2e.Await(t, "a revocation", func() bool {
+	testkit.Await(t, "a revocation", func() bool {
 		err := l.Revoke(t.Context(), api, subject)
 		if err != nil && !errors.Is(err, rpcclient.ErrUnavailable) && !errors.Is(err, rpcclient.ErrOutcomeUnknown) {
 			t.Fatal(err)
@@ -178,7 +179,7 @@ func TestARemovedNodeIsRefused(t *testing.T) {
 func awaitRemoved(t *testing.T, n *e2e.Node) {
 	t.Helper()
 	const why = "this node was removed from its cluster: stop it, empty its data directory, and let it join as a new member"
-	e2e.Await(t, n.Name+" to say that it was removed", func() bool {
+	testkit.Await(t, n.Name+" to say that it was removed", func() bool {
 		status, err := n.Status()
 		return err == nil && !status.GetReady() && status.GetNotReadyBecause() == why
 	})
@@ -246,7 +247,7 @@ func TestANodeFarBehindIsSentASnapshot(t *testing.T) {
 	behind.Kill()
 	write(t, acknowledged, api, "without", 60)
 	before := newestSnapshot(t, c.Leader()).index
-	e2e.Await(t, "the log to be compacted", func() bool {
+	testkit.Await(t, "the log to be compacted", func() bool {
 		write(t, acknowledged, api, "without", 5)
 		return newestSnapshot(t, c.Leader()).index > before
 	})
@@ -303,7 +304,7 @@ func TestANodeThatEndsFinishesWhatIsInFlight(t *testing.T) {
 			}
 			before := leader.AwaitReady().GetRevision()
 			stands.Pause()
-			api := c.ClientOf([]string{asked.Addr()}, rpcclient.InOrder(), rpcclient.WithoutDiscovery(), rpcclient.WithTimeout(e2e.Timeout))
+			api := c.ClientOf([]string{asked.Addr()}, rpcclient.InOrder(), rpcclient.WithoutDiscovery(), rpcclient.WithTimeout(testkit.Timeout))
 			revoked := make(chan error, 1)
 			go func() {
 				res, err := api.Revoke(t.Context(), &v1.RevokeRequest{User: "ada"})

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // pace is the time between two calls of a caller. The nodes share the machine with their callers.
@@ -95,7 +97,7 @@ func (l *Load) Phase(name string) {
 // Await waits until each caller has made the given number of calls in this phase.
 func (l *Load) Await(calls int) {
 	l.t.Helper()
-	Await(l.t, fmt.Sprintf("%d calls of each caller", calls), func() bool {
+	testkit.Await(l.t, fmt.Sprintf("%d calls of each caller", calls), func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return slices.Min(l.phases[len(l.phases)-1].calls) >= calls

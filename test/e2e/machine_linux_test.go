@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -86,7 +87,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 	} {
 		n := choose()
 		disks[n].fill(t)
-		e2e.Await(t, n.Name+" to end, as its disk is full", func() bool {
+		testkit.Await(t, n.Name+" to end, as its disk is full", func() bool {
 			write(t, acknowledged, api, name, 30)
 			return !n.Running()
 		})
@@ -99,7 +100,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 	for _, n := range c.Nodes {
 		disks[n].fill(t)
 	}
-	e2e.Await(t, "writes to fail, as all disks are full", func() bool {
+	testkit.Await(t, "writes to fail, as all disks are full", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		return acknowledged.Issue(ctx, api, "nobody", time.Hour) != nil
@@ -148,7 +149,7 @@ func TestADirectoryOnAReadOnlyDiskIsRefused(t *testing.T) {
 // The test looks at the limits of a command that waits for a token on its standard input.
 func TestNoCommandLeavesACoreDump(t *testing.T) {
 	t.Parallel()
-	cmd := exec.CommandContext(t.Context(), e2e.Binary(t), "verify", "-", "--addr", "127.0.0.1:1")
+	cmd := exec.CommandContext(t.Context(), testkit.Binary(t), "verify", "-", "--addr", "127.0.0.1:1")
 	stdin, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -161,7 +162,7 @@ func TestNoCommandLeavesACoreDump(t *testing.T) {
 		_ = cmd.Wait() // the empty token is refused
 	})
 	none := regexp.MustCompile(`(?m)^Max core file size +0 +0 `)
-	e2e.Await(t, "the command to have no core dumps", func() bool {
+	testkit.Await(t, "the command to have no core dumps", func() bool {
 		limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", cmd.Process.Pid))
 		return err == nil && none.Match(limits)
 	})

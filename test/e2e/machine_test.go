@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -51,7 +52,7 @@ func TestTimesAreTheSameInEveryTimeZone(t *testing.T) {
 			t.Errorf("%s dates a token %s off", n.Name, off)
 		}
 		var at time.Time
-		e2e.Await(t, "a record of the token at "+n.Name, func() bool {
+		testkit.Await(t, "a record of the token at "+n.Name, func() bool {
 			times := recorded(t, n, "ada")
 			if len(times) > i {
 				at = times[i]
@@ -106,7 +107,7 @@ func TestTheUmaskOpensNothing(t *testing.T) {
 			}
 			survives(t, c)
 			api, acknowledged := c.Client(), e2e.NewLedger()
-			e2e.Await(t, "a snapshot", func() bool {
+			testkit.Await(t, "a snapshot", func() bool {
 				write(t, acknowledged, api, "more", 1)
 				return newestSnapshot(t, n).index != 0
 			})

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // container is the user id and the group id of a pod's processes.
@@ -100,7 +100,7 @@ func TestANodeStartsOnWhatIsMounted(t *testing.T) {
 	must(os.Chmod(filepath.Dir(dir), 0o755))
 	keyquorum, keyring := filepath.Join(dir, "keyquorum"), filepath.Join(dir, "keyring")
 	// If this process wrote the copy, a child of another test could inherit the open file, and make it "busy".
-	must(exec.CommandContext(t.Context(), "install", e2e.Binary(t), keyquorum).Run())
+	must(exec.CommandContext(t.Context(), "install", testkit.Binary(t), keyquorum).Run())
 	if out, err := exec.CommandContext(t.Context(), keyquorum, "keyring", "init", keyring).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

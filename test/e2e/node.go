@@ -16,6 +16,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -86,7 +87,7 @@ func (n *Node) Running() bool { return n.proc != nil && !n.proc.ended() }
 func (n *Node) Start() {
 	n.t.Helper()
 	n.Launch()
-	Await(n.t, n.Name+" to take requests", func() bool {
+	testkit.Await(n.t, n.Name+" to take requests", func() bool {
 		if n.proc.ended() {
 			n.t.Fatalf("%s has ended with exit code %d", n.Name, n.proc.exit(n.t, 0))
 		}
@@ -153,7 +154,7 @@ func (n *Node) Refuses() string {
 	n.t.Helper()
 	before := len(n.Log())
 	n.Launch()
-	if code := n.proc.exit(n.t, Timeout); code != 1 {
+	if code := n.proc.exit(n.t, testkit.Timeout); code != 1 {
 		n.t.Errorf("%s exits %d, want 1", n.Name, code)
 	}
 	return n.Log()[before:]
@@ -166,7 +167,7 @@ func (n *Node) Kill() { n.proc.kill() }
 func (n *Node) Terminate() {
 	n.t.Helper()
 	n.proc.signal(syscall.SIGTERM)
-	if code := n.proc.exit(n.t, Timeout); code != 0 {
+	if code := n.proc.exit(n.t, testkit.Timeout); code != 0 {
 		n.t.Errorf("%s exits %d after SIGTERM, want 0", n.Name, code)
 	}
 }
@@ -175,7 +176,7 @@ func (n *Node) Terminate() {
 func (n *Node) Pause() {
 	n.t.Helper()
 	n.proc.signal(syscall.SIGSTOP)
-	Await(n.t, n.Name+" to stand still", func() bool { return standsStill(n.PID()) })
+	testkit.Await(n.t, n.Name+" to stand still", func() bool { return standsStill(n.PID()) })
 }
 
 // Resume continues a paused process.
@@ -216,7 +217,7 @@ func (n *Node) Status() (*v1.StatusResponse, error) {
 func (n *Node) AwaitReady() *v1.StatusResponse {
 	n.t.Helper()
 	var status *v1.StatusResponse
-	Await(n.t, n.Name+" to be ready", func() bool {
+	testkit.Await(n.t, n.Name+" to be ready", func() bool {
 		var err error
 		status, err = n.Status()
 		return err == nil && status.GetReady()
@@ -227,7 +228,7 @@ func (n *Node) AwaitReady() *v1.StatusResponse {
 // AwaitRevision waits until the node's state has reached the revision.
 func (n *Node) AwaitRevision(revision uint64) {
 	n.t.Helper()
-	Await(n.t, n.Name+" to catch up", func() bool {
+	testkit.Await(n.t, n.Name+" to catch up", func() bool {
 		status, err := n.Status()
 		return err == nil && status.GetRevision() >= revision
 	})

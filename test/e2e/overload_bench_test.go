@@ -18,6 +18,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -46,7 +47,7 @@ func BenchmarkOverload(b *testing.B) {
 // taskset reads or sets the cores of a process, and returns their list.
 func taskset(b *testing.B, args ...string) string {
 	b.Helper()
-	out, err := exec.CommandContext(context.WithoutCancel(b.Context()), e2e.Program(b, "taskset"), args...).CombinedOutput()
+	out, err := exec.CommandContext(context.WithoutCancel(b.Context()), testkit.Program(b, "taskset"), args...).CombinedOutput()
 	if err != nil {
 		b.Fatalf("taskset: %v: %s", err, out)
 	}

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // process is one run of the binary. Signals use its process handle, so they never reach another process that has reused its id.
@@ -27,7 +29,7 @@ func launch(t testing.TB, log, setup string, env []string, args ...string) *proc
 		t.Fatal(err)
 	}
 	defer out.Close()
-	line := append([]string{"/bin/sh", "-c", setup + "\nexec \"$@\"", "sh", Binary(t)}, args...)
+	line := append([]string{"/bin/sh", "-c", setup + "\nexec \"$@\"", "sh", testkit.Binary(t)}, args...)
 	ctx := context.WithoutCancel(t.Context()) // the node's cleanup ends it
 	p := &process{cmd: exec.CommandContext(ctx, line[0], line[1:]...), done: make(chan struct{})}
 	p.cmd.Env, p.cmd.Stdout, p.cmd.Stderr = append([]string{}, env...), out, out

@@ -17,6 +17,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -146,7 +147,7 @@ func (s *scale) load() {
 		}
 	}
 	s.Nodes[0].Start()
-	cmd := exec.CommandContext(s.t.Context(), e2e.Binary(s.t), "init", "--addr", s.Nodes[0].Addr(), "--from", file,
+	cmd := exec.CommandContext(s.t.Context(), testkit.Binary(s.t), "init", "--addr", s.Nodes[0].Addr(), "--from", file,
 		"--old-cluster-is-off", "--wait", "10m", "--keep-sessions", "--accept-loss-after", "1970-01-01T00:00:00Z")
 	for name, value := range s.Env() {
 		cmd.Env = append(cmd.Env, name+"="+value)
@@ -164,10 +165,10 @@ func (s *scale) load() {
 	s.awaitWrite()
 }
 
-// await is like e2e.Await, with a minute more for each million sessions.
+// await is like testkit.Await, with a minute more for each million sessions.
 func (s *scale) await(what string, ok func() bool) {
 	s.t.Helper()
-	if limit := e2e.Timeout * time.Duration(1+s.sessions/1_000_000); !e2e.Within(limit, ok) {
+	if limit := testkit.Timeout * time.Duration(1+s.sessions/1_000_000); !testkit.Within(limit, ok) {
 		s.t.Fatalf("timed out after %s waiting for %s", limit, what)
 	}
 }

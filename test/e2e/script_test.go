@@ -13,6 +13,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -23,7 +24,7 @@ func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: filepath.Join("testdata", "script"),
 		Setup: func(env *testscript.Env) error {
-			env.Setenv("PATH", filepath.Dir(e2e.Binary(t))+":"+env.Getenv("PATH"))
+			env.Setenv("PATH", filepath.Dir(testkit.Binary(t))+":"+env.Getenv("PATH"))
 			for i, n := range c.Nodes {
 				env.Setenv(fmt.Sprintf("N%d", i+1), n.Addr())
 				env.Setenv(fmt.Sprintf("D%d", i+1), n.Dir)
@@ -68,7 +69,7 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 		_ = ts.Exec(args[1], args[2:]...) // only the output matters
 		return strings.Contains(ts.ReadFile("stdout"), args[0])
 	}
-	if !e2e.Within(e2e.Timeout, said) {
+	if !testkit.Within(testkit.Timeout, said) {
 		ts.Fatalf("it never printed %q", args[0])
 	}
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // Services is a process with clients that verify tokens, also from their own memory.
@@ -83,7 +84,7 @@ func (s *Services) Heal() { s.do("heal") }
 func (s *Services) Pause() {
 	s.t.Helper()
 	_ = s.cmd.Process.Signal(syscall.SIGSTOP)
-	Await(s.t, "the services to stand still", func() bool { return standsStill(s.cmd.Process.Pid) })
+	testkit.Await(s.t, "the services to stand still", func() bool { return standsStill(s.cmd.Process.Pid) })
 }
 
 // Resume continues a paused process.

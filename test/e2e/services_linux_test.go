@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -75,7 +76,7 @@ func follow(b *testing.B, c *e2e.Cluster) func(token string) {
 	b.Helper()
 	token := issue(b, c.Client(), "ada")
 	services := c.StartServices(many)
-	e2e.Await(b, "all clients to have leases", func() bool {
+	testkit.Await(b, "all clients to have leases", func() bool {
 		_, remembered := services.Verify(token)
 		return remembered == many
 	})

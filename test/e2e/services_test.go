@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -87,7 +88,7 @@ func TestNoServiceAcceptsWhatWasRevoked(t *testing.T) {
 		for i := range batch {
 			wg.Go(func() {
 				begun := time.Now()
-				e2e.Await(t, "a revocation", func() bool {
+				testkit.Await(t, "a revocation", func() bool {
 					_, err := api.Revoke(t.Context(), &v1.RevokeRequest{User: "user-" + strconv.Itoa(i)})
 					return err == nil
 				})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -125,7 +126,7 @@ func TestOnlyRequestsWithAValidTokenReachTheApplication(t *testing.T) {
 		if err := r.kq.RevokeUser(t.Context(), "max"); err != nil {
 			t.Fatal(err)
 		}
-		e2e.Await(t, "a token to expire", func() bool {
+		testkit.Await(t, "a token to expire", func() bool {
 			_, err := r.kq.Verify(t.Context(), expired)
 			return err != nil
 		})
@@ -344,7 +345,7 @@ func TestHAProxyRefusesWhatOtherProxiesRefuse(t *testing.T) {
 	}
 	defer conn.Close()
 	fmt.Fprint(conn, "GET / HTTP/1.1\r\n")
-	_ = conn.SetReadDeadline(time.Now().Add(e2e.Timeout / 2)) // HAProxy's other limits are longer
+	_ = conn.SetReadDeadline(time.Now().Add(testkit.Timeout / 2)) // HAProxy's other limits are longer
 	if _, err := io.Copy(io.Discard, conn); err != nil {
 		t.Errorf("the request is still open: %v", err)
 	}
@@ -441,7 +442,7 @@ func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 			}
 			return status
 		}
-		e2e.Await(t, "the gateway to have a lease", func() bool {
+		testkit.Await(t, "the gateway to have a lease", func() bool {
 			before := r.hits()
 			return status() == 200 && r.hits() > before
 		})
@@ -449,7 +450,7 @@ func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 		if got := status(); got != 200 {
 			t.Errorf("%d immediately after the cluster was killed: the lease still holds", got)
 		}
-		e2e.Await(t, "the lease to end", func() bool { return status() != 200 })
+		testkit.Await(t, "the lease to end", func() bool { return status() != 200 })
 		res := r.fetch("GET", "/", with(cookie(token), "Origin", origin))
 		if res.header["Set-Cookie"] != nil || p.standIn == nil && (res.status != 503 || !res.readable()) {
 			t.Errorf("want a 503 that a page can read, and no cookie: %+v", res)
@@ -459,7 +460,7 @@ func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 		}
 		node.Start()
 		node.AwaitReady()
-		if !e2e.Within(time.Second, func() bool { return status() == 200 }) {
+		if !testkit.Within(time.Second, func() bool { return status() == 200 }) {
 			t.Error("valid tokens are refused a second after the cluster is back")
 		}
 		if p.standIn != nil {
@@ -467,7 +468,7 @@ func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 		}
 		_ = syscall.Kill(r.pid, syscall.SIGSTOP)
 		defer syscall.Kill(r.pid, syscall.SIGCONT)
-		e2e.Await(t, "all threads of the gateway to stop", func() bool {
+		testkit.Await(t, "all threads of the gateway to stop", func() bool {
 			pid, _ := syscall.Wait4(r.pid, nil, syscall.WUNTRACED|syscall.WNOHANG, nil)
 			return pid == r.pid
 		})

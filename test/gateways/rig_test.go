@@ -22,6 +22,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -75,7 +76,7 @@ func (p proxy) startFor(t testing.TB, nodes []string, withLogIn bool) *rig {
 		return r
 	}
 	r.write("main.conf", strings.NewReplacer("DIR", r.dir, "PORT", port(address)).Replace(p.main))
-	r.run(e2e.Program(t, p.command[0]), strings.Fields(strings.ReplaceAll(strings.Join(p.command[1:], " "), "DIR", r.dir))...)
+	r.run(testkit.Program(t, p.command[0]), strings.Fields(strings.ReplaceAll(strings.Join(p.command[1:], " "), "DIR", r.dir))...)
 	t.Cleanup(server.CloseClientConnections) // a proxy waits for open streams before it exits
 	awaitPort(t, address)
 	return r
@@ -101,7 +102,7 @@ func (r *rig) startGateway(p proxy) {
 	}
 	r.write("rules.yaml", rules)
 	address := e2e.FreeAddress("127.0.0.1")
-	r.pid = r.run(e2e.Binary(r), append(strings.Fields("gateway "+flags+p.flags), "--listen", address,
+	r.pid = r.run(testkit.Binary(r), append(strings.Fields("gateway "+flags+p.flags), "--listen", address,
 		"--addr", strings.Join(r.nodes, ","), "--audience", "shop", "--cookie-name", "session")...)
 	awaitPort(r, address)
 	if r.wire = newWire(r, address); p.measured {
@@ -184,7 +185,7 @@ func (r *rig) run(path string, args ...string) int {
 
 func awaitPort(t testing.TB, address string) {
 	t.Helper()
-	e2e.Await(t, address+" to answer", func() bool {
+	testkit.Await(t, address+" to answer", func() bool {
 		conn, err := net.DialTimeout("tcp", address, time.Second)
 		return err == nil && conn.Close() == nil
 	})

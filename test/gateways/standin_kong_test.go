@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 type kongService struct {
@@ -26,7 +26,7 @@ type kongService struct {
 
 // kong runs the configuration's Lua code for each request, through testdata/kong.lua.
 func kong(r *rig) http.Handler {
-	lua := e2e.Program(r, "lua5.3")
+	lua := testkit.Program(r, "lua5.3")
 	services := documents[struct{ Services []kongService }](r, "kong.yaml")[0].Services
 	routes, plugin := services[0].Routes, services[0].Plugins[0]
 	r.modelled(len(services) == 1 && slices.Equal(routes[0].Paths, []string{"/"}), "one service for all paths")

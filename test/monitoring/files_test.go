@@ -15,6 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -35,7 +36,7 @@ func program(t *testing.T, name string) string {
 	if !*withPrometheus {
 		t.Skip("needs -prometheus")
 	}
-	return e2e.Program(t, name)
+	return testkit.Program(t, name)
 }
 
 func must(t *testing.T, err error) {

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -225,7 +226,7 @@ func startApplication(t *testing.T, cluster *e2e.Cluster, probes string) applica
 	must(t, err)
 	t.Cleanup(kq.Close)
 	address := e2e.FreeAddress(loopback)
-	start(t, e2e.Binary(t), "gateway", "--listen", address, "--probe-listen", probes, "--addr", strings.Join(cfg.Addrs, ","),
+	start(t, testkit.Binary(t), "gateway", "--listen", address, "--probe-listen", probes, "--addr", strings.Join(cfg.Addrs, ","),
 		"--tls-ca", cfg.CAFile, "--tls-cert", cfg.CertFile, "--tls-key", cfg.KeyFile)
 	return application{kq, "http://" + address}
 }
