@@ -249,12 +249,12 @@ bench: ## Run the benchmarks of PKGS that match BENCH
 
 .PHONY: compare
 compare: ## Compare with Redis and etcd, and write docs/reference/performance.md; one row: ARGS='-rows issue-64 -tls off'
-	cd test/compare && $(GO) test -count 1 -v -timeout 30m -run TestCompare -docs ../../docs/reference $(ARGS)
+	cd test/compare && KEYQUORUM_TESTS=full $(GO) test -count 1 -v -timeout 30m -run TestCompare -docs ../../docs/reference $(ARGS)
 
 .PHONY: compare-check
 compare-check: $(GOLANGCI) ## Lint the comparison, which is a module of its own, and run it at a tiny size
 	cd test/compare && $(GO) mod tidy -diff && $(GO) vet . && $(GOLANGCI) run --allow-parallel-runners . && \
-	  $(GO) test -count 1 -timeout 20m -tokens 300 -turns 1 -turn 20ms -patient
+	  KEYQUORUM_TESTS=full $(GO) test -count 1 -timeout 20m -tokens 300 -turns 1 -turn 20ms -patient
 
 .PHONY: cover
 cover: ## Measure what the tests cover: bin/cover.html

@@ -26,10 +26,11 @@ func Eventually(t testing.TB, try func() error) {
 }
 
 // Within waits until ok returns true, and reports whether that happened within the limit.
-func Within(limit time.Duration, ok func() bool) bool {
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(limit); !ok(); <-tick.C {
+func Within(limit time.Duration, ok func() bool) bool { return Poll(10*time.Millisecond, limit, ok) }
+
+// Poll is Within with another pause between two tries: a shorter one to measure a time, or a longer one if tries are costly.
+func Poll(pause, limit time.Duration, ok func() bool) bool {
+	for deadline := time.Now().Add(limit); !ok(); <-time.After(pause) {
 		if time.Now().After(deadline) {
 			return false
 		}

@@ -15,14 +15,12 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/node/timing"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
-
-// timeout is how long a benchmark waits for a condition before it fails.
-const timeout = time.Minute
 
 // cluster is a set of members.
 type cluster struct {
@@ -66,7 +64,7 @@ func newClusterWith(b *testing.B, size int, settings *v1.Settings, changes ...fu
 
 func (c *cluster) found(settings *v1.Settings) {
 	c.b.Helper()
-	ctx, cancel := context.WithTimeout(c.b.Context(), timeout)
+	ctx, cancel := context.WithTimeout(c.b.Context(), testkit.Timeout)
 	defer cancel()
 	if _, err := c.members[0].Services.Cluster.Init(rpc.WithOrigin(ctx, fsm.Origin{Actor: "bench"}), &v1.InitRequest{Settings: settings}); err != nil {
 		c.b.Fatal(err)
@@ -136,25 +134,13 @@ func (c *cluster) notLeading(leader *member) *member {
 // await polls every millisecond until ok returns true.
 func (c *cluster) await(what string, ok func() bool) {
 	c.b.Helper()
-	if !within(c.b.Context(), timeout, ok) {
-		c.b.Fatalf("no %s within %s", what, timeout)
+	if !often(ok) {
+		c.b.Fatalf("no %s within %s", what, testkit.Timeout)
 	}
 }
 
-func within(ctx context.Context, limit time.Duration, ok func() bool) bool {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	poll := time.NewTicker(time.Millisecond)
-	defer poll.Stop()
-	for !ok() {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-poll.C:
-		}
-	}
-	return true
-}
+// often is testkit.Within with a try every millisecond, which is the precision of the measured times.
+func often(ok func() bool) bool { return testkit.Poll(time.Millisecond, testkit.Timeout, ok) }
 
 // tokens returns a client of one member that uses the Connect protocol with protobuf over HTTP/2.
 func (c *cluster) tokens(m *member) keyquorumv1connect.TokenServiceClient {
@@ -193,9 +179,9 @@ func callAll(b *testing.B, callers, n int, call func(i int) error) (took []time.
 	one := func(i int) {
 		start := time.Now()
 		defer func() { took[i] = time.Since(start) }()
-		within(b.Context(), timeout, func() bool {
+		often(func() bool {
 			err := call(i)
-			if connect.CodeOf(err) == connect.CodeUnavailable && time.Since(start) < timeout/2 {
+			if connect.CodeOf(err) == connect.CodeUnavailable && time.Since(start) < testkit.Timeout/2 {
 				again.Add(1)
 				return false
 			}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -81,8 +82,8 @@ func (m *member) watchWave(b *testing.B, expiry time.Time, before, n int) []time
 		}
 		return len(lags) == n
 	}
-	if !within(b.Context(), timeout, seen) {
-		b.Fatalf("%d of %d keys were rotated within %s; the member leads: %t", len(lags), n, timeout, m.Leading())
+	if !often(seen) {
+		b.Fatalf("%d of %d keys were rotated within %s; the member leads: %t", len(lags), n, testkit.Timeout, m.Leading())
 	}
 	return lags
 }

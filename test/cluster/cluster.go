@@ -20,6 +20,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/consensus/raftstore"
 	"github.com/keyquorum/keyquorum/rpc"
@@ -373,11 +374,8 @@ func (c *Cluster) Heal() { c.Net.Heal() }
 // Await waits until ok returns true. It fails the test after Timeout.
 func (c *Cluster) Await(what string, ok func() bool) {
 	c.t.Helper()
-	for deadline := time.Now().Add(Timeout); !ok(); {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("timed out after %v waiting for %s", Timeout, what)
-		}
-		time.Sleep(5 * time.Millisecond) // virtual
+	if !testkit.Poll(5*time.Millisecond, Timeout, ok) {
+		c.t.Fatalf("timed out after %v waiting for %s", Timeout, what)
 	}
 }
 

@@ -8,13 +8,12 @@ package compare
 import (
 	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 var (
@@ -28,8 +27,6 @@ var (
 	profiles = flag.String("profile", "", "folder for a CPU profile of Keyquorum's callers in each row")
 	patient  = flag.Bool("patient", false, "repeat calls that find no server available, for an overloaded machine")
 )
-
-func TestMain(m *testing.M) { os.Exit(e2e.Main(m)) }
 
 // row is one comparison.
 type row struct {
@@ -82,6 +79,7 @@ func (m mode) String() string {
 }
 
 func TestCompare(t *testing.T) {
+	testkit.Full(t)
 	modes := map[string][]mode{"off": {false}, "on": {true}, "both": {false, true}}[*tlsFlag]
 	if modes == nil || *tokens < 2*warmUpTokens || *turns < 1 {
 		t.Fatalf("-tls must be off, on or both, -tokens at least %d, and -turns at least 1", 2*warmUpTokens)

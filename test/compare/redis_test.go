@@ -46,12 +46,10 @@ func (s *site) startRedis() *redis {
 
 func (s *site) connect(r *redis, option rueidis.ClientOption) (c rueidis.Client) {
 	option.InitAddress, option.TLSConfig, option.ForceSingleClient = []string{r.address}, s.peerTLS(), true
-	var err error
-	testkit.Within(testkit.Timeout, func() bool {
+	testkit.Eventually(s.t, func() (err error) {
 		c, err = rueidis.NewClient(option)
-		return err == nil
+		return err
 	})
-	check(s.t, err)
 	s.t.Cleanup(c.Close)
 	return c
 }

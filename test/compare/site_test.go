@@ -8,12 +8,9 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"github.com/keyquorum/keyquorum/client"
@@ -21,6 +18,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 // background is the context of all calls. rueidis is faster with one that cannot be cancelled.
@@ -70,11 +68,7 @@ func newSite(t *testing.T, m mode) *site {
 
 // newClient returns a client with default settings and an empty cache.
 func (s *site) newClient() *client.Client {
-	cfg := client.Config{CAFile: s.caller.CA, CertFile: s.caller.Certificate, KeyFile: s.caller.Key}
-	for _, n := range s.cluster.Nodes {
-		cfg.Addrs = append(cfg.Addrs, n.Addr())
-	}
-	kq, err := client.New(cfg)
+	kq, err := client.New(client.Config{Addrs: s.cluster.Addrs(), CAFile: s.caller.CA, CertFile: s.caller.Certificate, KeyFile: s.caller.Key})
 	check(s.t, err)
 	s.t.Cleanup(kq.Close)
 	return kq
@@ -126,21 +120,9 @@ func (s *site) grow(n int) []session {
 
 // spawn runs a peer's server until the end of the test, and returns its process id.
 func (s *site) spawn(program string, args ...string) int {
-	log, err := os.Create(filepath.Join(s.t.TempDir(), "log"))
-	check(s.t, err)
-	defer log.Close()
-	cmd := exec.CommandContext(background, testkit.Program(s.t, program), args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = []string{}, log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(s.t, cmd.Start())
-	s.t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		if text, _ := os.ReadFile(log.Name()); s.t.Failed() {
-			s.t.Logf("what %s printed:\n%s", program, text[max(0, len(text)-4096):])
-		}
-	})
-	return cmd.Process.Pid
+	p := process.Start(s.t, process.Command(testkit.Program(s.t, program), args...))
+	s.t.Cleanup(p.Kill) // the members of etcd take seconds to stop one by one
+	return p.PID()
 }
 
 // procField returns a value from a file of /proc that has lines of the form "name: value"; empty if there is none.

@@ -9,17 +9,19 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // What is sent to the engine for a build has all sources, and none of the secrets that README and the documents have one make.
 func TestTheBuildContextHasSourcesAndNoSecrets(t *testing.T) {
 	d := &deployment{T: t, env: os.Environ()}
-	ignore, err := os.ReadFile(d.path(".dockerignore"))
+	ignore, err := os.ReadFile(testkit.Root(".dockerignore"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	context := t.TempDir()
-	sources := strings.Fields(d.must("git", "-C", d.path("."), "ls-files", "*.go", "*.proto", "go.*", "Makefile"))
+	sources := strings.Fields(d.must("git", "-C", testkit.Root(), "ls-files", "*.go", "*.proto", "go.*", "Makefile"))
 	for _, file := range append(sources, ".dockerignore", "token", "n1/raft.db") {
 		if err := os.MkdirAll(filepath.Join(context, filepath.Dir(file)), 0o755); err != nil {
 			t.Fatal(err)
@@ -28,8 +30,8 @@ func TestTheBuildContextHasSourcesAndNoSecrets(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d.must(d.path("bin/keyquorum"), "setup", filepath.Join(context, "cluster"))
-	d.must(d.path("bin/keyquorum"), "keyring", "init", filepath.Join(context, "keyring"))
+	d.must(testkit.Binary(t), "setup", filepath.Join(context, "cluster"))
+	d.must(testkit.Binary(t), "keyring", "init", filepath.Join(context, "keyring"))
 	const image = "keyquorum-test-context"
 	if r := d.run(t.Context(), "FROM scratch\nCOPY . /\nCMD [\"x\"]\n", "docker", "build", "--quiet", "--tag", image, "--file", "-", context); r.code != 0 {
 		t.Fatal(r.errors)

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -57,7 +58,7 @@ type deployment struct {
 // deploy removes the remains of a killed run, and makes sure that this run leaves none.
 func deploy(t *testing.T) *deployment {
 	d := &deployment{T: t, image: required(t, "KEYQUORUM_IMAGE"), env: os.Environ(), addresses: map[string]string{}, began: time.Now()}
-	d.file, d.keyquorum = d.path("docker-compose.yml"), d.path("bin/keyquorum")
+	d.file, d.keyquorum = testkit.Root("docker-compose.yml"), testkit.Binary(t)
 	d.compose = append(strings.Fields(required(t, "COMPOSE")), "-p", project, "-f", d.file)
 	for i, node := range nodes {
 		d.addresses[node] = e2e.FreeAddress("127.0.0.1")
@@ -76,14 +77,6 @@ func required(t *testing.T, variable string) string {
 		t.Fatalf("%s is not set: run this by \"make compose-test\"", variable)
 	}
 	return value
-}
-
-func (d *deployment) path(name string) string {
-	path, err := filepath.Abs(filepath.Join("..", "..", name))
-	if err != nil {
-		d.Fatal(err)
-	}
-	return path
 }
 
 // clean removes everything with the project's name, also after an interrupt.
@@ -156,13 +149,8 @@ func (d *deployment) composed(args ...string) string {
 // await waits for a condition.
 func (d *deployment) await(what string, ok func() bool) {
 	d.Helper()
-	deadline := time.After(timeout)
-	for !ok() {
-		select {
-		case <-deadline:
-			d.Fatalf("not within %v: %s; the last command exits %d: %s", timeout, what, d.last.code, d.last.errors)
-		case <-time.After(100 * time.Millisecond):
-		}
+	if !testkit.Poll(100*time.Millisecond, timeout, ok) {
+		d.Fatalf("not within %v: %s; the last command exits %d: %s", timeout, what, d.last.code, d.last.errors)
 	}
 }
 

@@ -136,9 +136,7 @@ func (s *story) tell(t *testing.T) {
 func (s *story) cli(t *testing.T, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), testkit.Binary(t), append(args, "--addr", s.c.Leader().Addr())...)
-	for name, value := range s.c.Env() {
-		cmd.Env = append(cmd.Env, name+"="+value)
-	}
+	cmd.Env = s.c.Environ()
 	out, err := cmd.CombinedOutput()
 	if err != nil || len(out) == 0 {
 		t.Errorf("%s: %v\n%s", strings.Join(args, " "), err, out)

@@ -9,12 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 // Cluster is a set of nodes with one keyring.
@@ -72,9 +74,8 @@ func prepare(t testing.TB, nodes int, ca *authority) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, dir: t.TempDir(), ca: ca}
 	t.Cleanup(c.end)
-	making := launch(t, filepath.Join(c.dir, "keyring.log"), "", nil, "keyring", "init", c.Keyring())
-	if code := making.exit(t, testkit.Timeout); code != 0 {
-		t.Fatalf("keyring init exits %d", code)
+	if out, err := process.Command(testkit.Binary(t), "keyring", "init", c.Keyring()).CombinedOutput(); err != nil {
+		t.Fatalf("keyring init: %v\n%s", err, out)
 	}
 	for range nodes {
 		c.Add()
@@ -134,6 +135,39 @@ func (c *Cluster) Env() map[string]string {
 	return map[string]string{
 		"KEYQUORUM_TLS_CA": c.ca.caller.CA, "KEYQUORUM_TLS_CERT": c.ca.caller.Certificate, "KEYQUORUM_TLS_KEY": c.ca.caller.Key,
 	}
+}
+
+// Addrs returns the nodes' present RPC addresses.
+func (c *Cluster) Addrs() []string {
+	var addresses []string
+	for _, n := range c.Nodes {
+		addresses = append(addresses, n.Addr())
+	}
+	return addresses
+}
+
+// Environ returns a whole environment for a program that uses the cluster: the variables of Env, and the nodes' addresses.
+func (c *Cluster) Environ() []string {
+	environ := []string{"KEYQUORUM_ADDR=" + strings.Join(c.Addrs(), ",")}
+	for name, value := range c.Env() {
+		environ = append(environ, name+"="+value)
+	}
+	return environ
+}
+
+// Application returns a client of the public package that is allowed to do everything. It is closed at the end of the test.
+func (c *Cluster) Application() *client.Client {
+	c.t.Helper()
+	cfg := client.Config{Addrs: c.Addrs()}
+	if c.ca != nil {
+		cfg.CAFile, cfg.CertFile, cfg.KeyFile = c.ca.caller.CA, c.ca.caller.Certificate, c.ca.caller.Key
+	}
+	kq, err := client.New(cfg)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(kq.Close)
+	return kq
 }
 
 // AwaitVoters waits until the leader reports the given number of voters.
@@ -216,11 +250,7 @@ func (c *Cluster) Running() []*Node {
 // Client returns an application's client with the nodes' present addresses.
 func (c *Cluster) Client(opts ...rpcclient.Option) *rpcclient.Client {
 	c.t.Helper()
-	var addresses []string
-	for _, n := range c.Nodes {
-		addresses = append(addresses, n.Addr())
-	}
-	return c.ClientOf(addresses, opts...)
+	return c.ClientOf(c.Addrs(), opts...)
 }
 
 // ClientOf returns an application's client with the given addresses.
@@ -237,9 +267,6 @@ func (c *Cluster) ClientOf(addresses []string, opts ...rpcclient.Option) *rpccli
 // ctx returns a context for calls that can happen after the test's own context has ended.
 func (c *Cluster) ctx() context.Context { return context.WithoutCancel(c.t.Context()) }
 
-// shownLog is how many bytes of a node's log a failed test shows, from the end of the log.
-const shownLog = 64 << 10
-
 func (c *Cluster) end() {
 	for _, n := range c.Nodes {
 		if n.proc != nil {
@@ -250,7 +277,6 @@ func (c *Cluster) end() {
 		return
 	}
 	for _, n := range c.Nodes {
-		log := n.Log()
-		c.t.Logf("what %s printed:\n%s", n.Name, log[max(0, len(log)-shownLog):])
+		process.Show(c.t, n.Name, n.Log())
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 // disk is a small in-memory file system, with a file that fills it.
@@ -149,18 +149,13 @@ func TestADirectoryOnAReadOnlyDiskIsRefused(t *testing.T) {
 // The test looks at the limits of a command that waits for a token on its standard input.
 func TestNoCommandLeavesACoreDump(t *testing.T) {
 	t.Parallel()
-	cmd := exec.CommandContext(t.Context(), testkit.Binary(t), "verify", "-", "--addr", "127.0.0.1:1")
+	cmd := process.Command(testkit.Binary(t), "verify", "-", "--addr", e2e.FreeAddress("127.0.0.1"))
 	stdin, err := cmd.StdinPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		stdin.Close()
-		_ = cmd.Wait() // the empty token is refused
-	})
+	defer stdin.Close()
+	process.Start(t, cmd)
 	none := regexp.MustCompile(`(?m)^Max core file size +0 +0 `)
 	testkit.Await(t, "the command to have no core dumps", func() bool {
 		limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", cmd.Process.Pid))

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"bufio"
 	"encoding/binary"
 	"io/fs"
 	"os"
@@ -12,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 // container is the user id and the group id of a pod's processes.
@@ -20,28 +20,17 @@ const container = 65532
 // startMounted starts a node as the container's user, and stops it once it has started. It returns the node's output.
 func startMounted(t *testing.T, keyquorum, keyring, data string) (log string, started bool) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), keyquorum, "serve", "--insecure", "--keyring", keyring, "--data-dir", data,
+	cmd := process.Command(keyquorum, "serve", "--insecure", "--keyring", keyring, "--data-dir", data,
 		"--listen", "127.0.0.1:0", "--raft-listen", "127.0.0.1:0", "--gossip-listen", "127.0.0.1:0")
-	cmd.Env, cmd.Dir = []string{}, "/"
+	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: container, Gid: container, Groups: []uint32{container}}}
-	out, err := cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
+	p := process.Start(t, cmd)
+	hasStarted := func() bool { return strings.Contains(p.Log.String(), "keyquorum starts") }
+	testkit.Await(t, "the node to start or to refuse", func() bool { return hasStarted() || p.Ended() })
+	if code := p.Terminate(); hasStarted() && code != 0 {
+		t.Errorf("exit code %d after SIGTERM", code)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		log += lines.Text() + "\n"
-		if strings.Contains(lines.Text(), "keyquorum starts") {
-			started = true
-			_ = cmd.Process.Signal(syscall.SIGTERM)
-		}
-	}
-	if err := cmd.Wait(); started && err != nil {
-		t.Errorf("%v\n%s", err, log)
-	}
-	return log, started
+	return p.Log.String(), hasStarted()
 }
 
 // mounted changes a volume as Kubernetes does before each start of a pod with an fsGroup.

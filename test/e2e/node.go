@@ -18,6 +18,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 // Node is a node, whether its process runs or not. Changes of the exported fields take effect at the next Start.
@@ -41,7 +42,7 @@ type Node struct {
 	seeds   func() string
 	// rpc, raft and gossip are the addresses at which the node listens.
 	rpc, raft, gossip string
-	proc              *process
+	proc              *process.Process
 	// files has a certificate for each host at which the node has been.
 	files map[string]certs.Files
 	api   *rpcclient.Client
@@ -78,18 +79,18 @@ func (n *Node) Inside(namespace, host string) {
 }
 
 // PID returns the id of the node's process.
-func (n *Node) PID() int { return n.proc.cmd.Process.Pid }
+func (n *Node) PID() int { return n.proc.PID() }
 
 // Running reports whether the node's process runs.
-func (n *Node) Running() bool { return n.proc != nil && !n.proc.ended() }
+func (n *Node) Running() bool { return n.proc != nil && !n.proc.Ended() }
 
 // Start starts the node's process, and waits until it answers requests.
 func (n *Node) Start() {
 	n.t.Helper()
 	n.Launch()
 	testkit.Await(n.t, n.Name+" to take requests", func() bool {
-		if n.proc.ended() {
-			n.t.Fatalf("%s has ended with exit code %d", n.Name, n.proc.exit(n.t, 0))
+		if n.proc.Ended() {
+			n.t.Fatalf("%s has ended with exit code %d", n.Name, n.proc.Wait())
 		}
 		_, err := n.Status()
 		return err == nil
@@ -137,7 +138,20 @@ func (n *Node) Launch() {
 		"--listen", n.rpc, "--raft-listen", n.raft, "--gossip-listen", n.gossip, "--join", n.seeds(),
 	}
 	args = append(append(args, n.credentials()...), n.Flags...)
-	n.proc = launch(n.t, n.log, n.Setup, n.Env, args...)
+	n.proc = n.run(args)
+}
+
+// run starts the binary after the commands of Setup, and appends its output to the node's log.
+func (n *Node) run(args []string) *process.Process {
+	n.t.Helper()
+	log, err := os.OpenFile(n.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	defer log.Close()
+	cmd := process.Command("/bin/sh", append([]string{"-c", n.Setup + "\nexec \"$@\"", "sh", testkit.Binary(n.t)}, args...)...)
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(cmd.Env, n.Env...), log, log
+	return process.Launch(n.t, cmd, syscall.SIGKILL)
 }
 
 // credentials returns the flags that secure the node's ports.
@@ -154,20 +168,19 @@ func (n *Node) Refuses() string {
 	n.t.Helper()
 	before := len(n.Log())
 	n.Launch()
-	if code := n.proc.exit(n.t, testkit.Timeout); code != 1 {
+	if code := n.proc.Wait(); code != 1 {
 		n.t.Errorf("%s exits %d, want 1", n.Name, code)
 	}
 	return n.Log()[before:]
 }
 
 // Kill ends the process immediately, as a power failure would.
-func (n *Node) Kill() { n.proc.kill() }
+func (n *Node) Kill() { n.proc.Kill() }
 
 // Terminate stops the process in an orderly way, and waits for its end. The exit code must be 0.
 func (n *Node) Terminate() {
 	n.t.Helper()
-	n.proc.signal(syscall.SIGTERM)
-	if code := n.proc.exit(n.t, testkit.Timeout); code != 0 {
+	if code := n.proc.Terminate(); code != 0 {
 		n.t.Errorf("%s exits %d after SIGTERM, want 0", n.Name, code)
 	}
 }
@@ -175,12 +188,11 @@ func (n *Node) Terminate() {
 // Pause stops the process, with its connections open, until Resume.
 func (n *Node) Pause() {
 	n.t.Helper()
-	n.proc.signal(syscall.SIGSTOP)
-	testkit.Await(n.t, n.Name+" to stand still", func() bool { return standsStill(n.PID()) })
+	n.proc.Pause()
 }
 
 // Resume continues a paused process.
-func (n *Node) Resume() { n.proc.signal(syscall.SIGCONT) }
+func (n *Node) Resume() { n.proc.Resume() }
 
 // Empty removes everything in the node's data directory. The node must not be running.
 func (n *Node) Empty() {

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -10,18 +11,13 @@ import (
 	"time"
 )
 
-// Proxy forwards connections to a node, and can delay the answers.
+// Proxy forwards connections to a server. It counts the traffic, and can delay the answers.
 type Proxy struct {
 	// Addr is the address at which it listens.
 	Addr string
 
-	to    string
-	delay atomic.Int64
-	l     net.Listener
-	all   sync.WaitGroup
-	mu    sync.Mutex
-	open  map[net.Conn]struct{}
-	ended bool
+	delay, connections, sent atomic.Int64
+	all                      sync.WaitGroup
 }
 
 // NewProxy starts a proxy for the address. It runs until the end of the test.
@@ -31,79 +27,61 @@ func NewProxy(t testing.TB, to string) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Proxy{Addr: l.Addr().String(), to: to, l: l, open: make(map[net.Conn]struct{})}
-	p.all.Go(p.accept)
-	t.Cleanup(p.end)
+	p := &Proxy{Addr: l.Addr().String()}
+	ctx, end := context.WithCancel(context.Background())
+	p.all.Go(func() {
+		for {
+			caller, err := l.Accept()
+			if err != nil {
+				return
+			}
+			p.connections.Add(1)
+			p.all.Go(func() { p.forward(ctx, caller, to) })
+		}
+	})
+	t.Cleanup(func() {
+		end()
+		_ = l.Close()
+		p.all.Wait()
+	})
 	return p
 }
 
 // Delay delays each piece of an answer by d.
 func (p *Proxy) Delay(d time.Duration) { p.delay.Store(int64(d)) }
 
-func (p *Proxy) accept() {
-	for {
-		from, err := p.l.Accept()
-		if err != nil {
-			return
-		}
-		to, err := net.Dial("tcp", p.to) //nolint:noctx // on loopback it is answered at once, one way or the other
-		if err != nil {
-			_ = from.Close()
-			continue
-		}
-		if !p.keep(from, to) {
-			return
-		}
-		p.all.Go(func() { p.pass(to, from, func() time.Duration { return 0 }) })
-		p.all.Go(func() { p.pass(from, to, func() time.Duration { return time.Duration(p.delay.Load()) }) })
+// Connections returns how many connections the proxy has accepted.
+func (p *Proxy) Connections() int64 { return p.connections.Load() }
+
+// Sent returns how many bytes the callers have sent towards the server.
+func (p *Proxy) Sent() int64 { return p.sent.Load() }
+
+func (p *Proxy) forward(ctx context.Context, caller net.Conn, to string) {
+	defer caller.Close()
+	server, err := new(net.Dialer).DialContext(ctx, "tcp", to)
+	if err != nil {
+		return
 	}
+	defer server.Close()
+	defer context.AfterFunc(ctx, func() { _, _ = caller.Close(), server.Close() })()
+	p.all.Go(func() {
+		pass(caller, server, func(int) { <-time.After(time.Duration(p.delay.Load())) })
+		_ = caller.(*net.TCPConn).CloseWrite() // the caller may still be sending, and a reset would discard the answer
+	})
+	pass(server, caller, func(size int) { p.sent.Add(int64(size)) })
 }
 
-// keep records connections, to close them at the end. If the proxy has ended, it closes them and returns false.
-func (p *Proxy) keep(conns ...net.Conn) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, c := range conns {
-		p.open[c] = struct{}{}
-		if p.ended {
-			_ = c.Close()
-		}
-	}
-	return !p.ended
-}
-
-// pass copies one direction of a connection until either side closes it.
-func (p *Proxy) pass(to, from net.Conn, delay func() time.Duration) {
-	defer p.drop(to, from)
+// pass copies one direction of a connection until either side closes it. It calls before for each piece.
+func pass(to, from net.Conn, before func(size int)) {
 	buffer := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(buffer)
 		if err != nil {
 			return
 		}
-		<-time.After(delay())
+		before(n)
 		if _, err := to.Write(buffer[:n]); err != nil {
 			return
 		}
 	}
-}
-
-func (p *Proxy) drop(conns ...net.Conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, c := range conns {
-		_ = c.Close()
-		delete(p.open, c)
-	}
-}
-
-func (p *Proxy) end() {
-	p.mu.Lock()
-	p.ended = true
-	_ = p.l.Close()
-	for c := range p.open {
-		_ = c.Close()
-	}
-	p.mu.Unlock()
-	p.all.Wait()
 }

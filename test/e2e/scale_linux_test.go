@@ -149,9 +149,7 @@ func (s *scale) load() {
 	s.Nodes[0].Start()
 	cmd := exec.CommandContext(s.t.Context(), testkit.Binary(s.t), "init", "--addr", s.Nodes[0].Addr(), "--from", file,
 		"--old-cluster-is-off", "--wait", "10m", "--keep-sessions", "--accept-loss-after", "1970-01-01T00:00:00Z")
-	for name, value := range s.Env() {
-		cmd.Env = append(cmd.Env, name+"="+value)
-	}
+	cmd.Env = s.Environ()
 	s.report("recovery from a backup", timed(func() {
 		if out, err := cmd.CombinedOutput(); err != nil {
 			s.t.Fatalf("init --from: %v\n%s", err, out)

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,13 +20,13 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	"github.com/keyquorum/keyquorum/internal/testkit"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 // Services is a process with clients that verify tokens, also from their own memory.
 type Services struct {
 	t     testing.TB
-	cmd   *exec.Cmd
+	proc  *process.Process
 	tell  io.WriteCloser
 	heard *bufio.Reader
 }
@@ -45,22 +44,17 @@ func (c *Cluster) StartServices(clients int) *Services {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	s := &Services{t: c.t, cmd: exec.CommandContext(context.WithoutCancel(c.t.Context()), self)}
-	var addresses []string
-	for _, n := range c.Nodes {
-		addresses = append(addresses, n.Addr())
-	}
-	s.cmd.Env = []string{servicesKey + "=" + strconv.Itoa(clients), "KEYQUORUM_ADDR=" + strings.Join(addresses, ",")}
 	c.services++
 	files := c.ca.Client(c.t, fmt.Sprint("services-", c.services), identity.Verifier)
-	s.cmd.Env = append(s.cmd.Env, "KEYQUORUM_TLS_CA="+files.CA, "KEYQUORUM_TLS_CERT="+files.Certificate, "KEYQUORUM_TLS_KEY="+files.Key)
-	s.cmd.Stderr, s.cmd.SysProcAttr = os.Stderr, notOrphaned()
-	out, outErr := s.cmd.StdoutPipe()
-	s.tell, err = s.cmd.StdinPipe()
-	if err := errors.Join(err, outErr, s.cmd.Start()); err != nil {
+	cmd := process.Command(self)
+	cmd.Stderr, cmd.Env = os.Stderr, append(c.Environ(),
+		servicesKey+"="+strconv.Itoa(clients), "KEYQUORUM_TLS_CERT="+files.Certificate, "KEYQUORUM_TLS_KEY="+files.Key)
+	out, outErr := cmd.StdoutPipe()
+	tell, err := cmd.StdinPipe()
+	if err := errors.Join(err, outErr); err != nil {
 		c.t.Fatal(err)
 	}
-	s.heard = bufio.NewReader(out)
+	s := &Services{c.t, process.Launch(c.t, cmd, syscall.SIGKILL), tell, bufio.NewReader(out)}
 	c.t.Cleanup(func() { s.Resume(); s.End() })
 	return s
 }
@@ -83,17 +77,16 @@ func (s *Services) Heal() { s.do("heal") }
 // Pause stops the process until Resume.
 func (s *Services) Pause() {
 	s.t.Helper()
-	_ = s.cmd.Process.Signal(syscall.SIGSTOP)
-	testkit.Await(s.t, "the services to stand still", func() bool { return standsStill(s.cmd.Process.Pid) })
+	s.proc.Pause()
 }
 
 // Resume continues a paused process.
-func (s *Services) Resume() { _ = s.cmd.Process.Signal(syscall.SIGCONT) }
+func (s *Services) Resume() { s.proc.Resume() }
 
 // End closes the clients, and waits until the process has ended.
 func (s *Services) End() {
 	_ = s.tell.Close()
-	_ = s.cmd.Wait()
+	s.proc.Wait()
 }
 
 // do sends a line, and returns the answer.

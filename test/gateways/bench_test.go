@@ -27,7 +27,7 @@ func BenchmarkNginx(b *testing.B) {
 	for i := range requests {
 		requests[i] = fmt.Sprintf("GET /page HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\n\r\n", r.issue("shop", fmt.Sprint("user-", i), nil))
 	}
-	before := e2e.ProcessorTime(b, r.pid)
+	before := e2e.ProcessorTime(b, r.gateway.PID())
 	b.SetParallelism(32)
 	next := make(chan string, len(requests))
 	for _, request := range requests {
@@ -57,5 +57,5 @@ func BenchmarkNginx(b *testing.B) {
 		}
 	})
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "requests/s")
-	b.ReportMetric(float64((e2e.ProcessorTime(b, r.pid)-before).Microseconds())/float64(b.N), "gateway-µs/request")
+	b.ReportMetric(float64((e2e.ProcessorTime(b, r.gateway.PID())-before).Microseconds())/float64(b.N), "gateway-µs/request")
 }

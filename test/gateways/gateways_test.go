@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -192,7 +191,7 @@ func TestOnlyRequestsWithAValidTokenReachTheApplication(t *testing.T) {
 				t.Errorf("%s: %d, and the application got %v", method, status, got)
 			}
 		}
-		if sent := r.wire.bytes.Load(); sent > 10e6 {
+		if sent := r.wire.Sent(); sent > 10e6 {
 			t.Errorf("the gateway got %d bytes: it needs no bodies", sent)
 		}
 	})
@@ -421,7 +420,7 @@ func TestTheNextRequestAfterALogOutIsRefused(t *testing.T) {
 				t.Fatalf("round %d: %d after the log-out", i, status)
 			}
 		}
-		if count := r.wire.connections.Load(); count > 200 { // each thread of Apache has one
+		if count := r.wire.Connections(); count > 200 { // each thread of Apache has one
 			t.Errorf("%d connections to the gateway for %d requests", count, 3*rounds)
 		}
 	})
@@ -466,12 +465,8 @@ func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 		if p.standIn != nil {
 			return
 		}
-		_ = syscall.Kill(r.pid, syscall.SIGSTOP)
-		defer syscall.Kill(r.pid, syscall.SIGCONT)
-		testkit.Await(t, "all threads of the gateway to stop", func() bool {
-			pid, _ := syscall.Wait4(r.pid, nil, syscall.WUNTRACED|syscall.WNOHANG, nil)
-			return pid == r.pid
-		})
+		r.gateway.Pause()
+		defer r.gateway.Resume()
 		r.client.Timeout = 15 * time.Second
 		if got := status(); got == 200 {
 			t.Error("the application gets requests that the gateway has not judged")
@@ -482,7 +477,7 @@ func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 // hits returns how many verifications the gateway has answered from its memory.
 func (r *rig) hits() (count int) {
 	r.Helper()
-	res, err := http.Get("http://" + r.wire.address + "/metrics")
+	res, err := http.Get("http://" + r.wire.Addr + "/metrics")
 	if err != nil {
 		r.Fatal(err)
 	}

@@ -5,25 +5,20 @@
 package gateways_test
 
 import (
-	"context"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 func TestMain(m *testing.M) { os.Exit(e2e.Main(m)) }
@@ -32,15 +27,16 @@ func TestMain(m *testing.M) { os.Exit(e2e.Main(m)) }
 type rig struct {
 	testing.TB
 	dir   string   // has the configuration
-	pid   int      // of the gateway
 	nodes []string // addresses
 	kq    *client.Client
 	// clients has one for each audience.
 	clients map[string]*client.Client
-	wire    *wire
-	app     *application
-	proxy   string // the URL of the proxy
-	client  http.Client
+	gateway *process.Process
+	// wire is between the proxy and the gateway, and counts the traffic.
+	wire   *e2e.Proxy
+	app    *application
+	proxy  string // the URL of the proxy
+	client http.Client
 }
 
 // start starts a rig for a new cluster.
@@ -67,7 +63,7 @@ func (p proxy) startFor(t testing.TB, nodes []string, withLogIn bool) *rig {
 	address := e2e.FreeAddress("127.0.0.1")
 	r.proxy = "http://" + address
 	r.configure(p, withLogIn, map[string]string{
-		"80": port(address), "7480": port(r.wire.address), "3000": port(server.Listener.Addr().String()),
+		"80": port(address), "7480": port(r.wire.Addr), "3000": port(server.Listener.Addr().String()),
 	})
 	if p.standIn != nil {
 		standIn := httptest.NewServer(p.standIn(r))
@@ -76,9 +72,9 @@ func (p proxy) startFor(t testing.TB, nodes []string, withLogIn bool) *rig {
 		return r
 	}
 	r.write("main.conf", strings.NewReplacer("DIR", r.dir, "PORT", port(address)).Replace(p.main))
-	r.run(testkit.Program(t, p.command[0]), strings.Fields(strings.ReplaceAll(strings.Join(p.command[1:], " "), "DIR", r.dir))...)
+	running := r.run(testkit.Program(t, p.command[0]), strings.Fields(strings.ReplaceAll(strings.Join(p.command[1:], " "), "DIR", r.dir))...)
 	t.Cleanup(server.CloseClientConnections) // a proxy waits for open streams before it exits
-	awaitPort(t, address)
+	running.AwaitPort(address)
 	return r
 }
 
@@ -86,7 +82,7 @@ func (p proxy) path(file string) string {
 	if p.released {
 		return "testdata/released/" + file
 	}
-	return "../../docs/examples/proxies/" + file
+	return testkit.Root("docs/examples/proxies", file)
 }
 
 // startGateway runs the command that the proxy's configuration names, with some more rules.
@@ -102,11 +98,11 @@ func (r *rig) startGateway(p proxy) {
 	}
 	r.write("rules.yaml", rules)
 	address := e2e.FreeAddress("127.0.0.1")
-	r.pid = r.run(testkit.Binary(r), append(strings.Fields("gateway "+flags+p.flags), "--listen", address,
+	r.gateway = r.run(testkit.Binary(r), append(strings.Fields("gateway "+flags+p.flags), "--listen", address,
 		"--addr", strings.Join(r.nodes, ","), "--audience", "shop", "--cookie-name", "session")...)
-	awaitPort(r, address)
-	if r.wire = newWire(r, address); p.measured {
-		r.wire.address = address
+	r.gateway.AwaitPort(address)
+	if r.wire = e2e.NewProxy(r, address); p.measured {
+		r.wire.Addr = address
 	}
 }
 
@@ -162,78 +158,10 @@ func (r *rig) write(name, text string) {
 	}
 }
 
-// run runs a program until the end of the test, and returns its process id.
-func (r *rig) run(path string, args ...string) int {
+// run runs a program in the rig's folder until the end of the test.
+func (r *rig) run(path string, args ...string) *process.Process {
 	r.Helper()
-	var said strings.Builder
-	cmd := exec.CommandContext(context.WithoutCancel(r.Context()), path, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = r.dir, &said, &said
-	cmd.Env = append(os.Environ(), "HOME="+r.dir, "CADDY_ADMIN=unix/"+r.dir+"/admin")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	if err := cmd.Start(); err != nil {
-		r.Fatal(err)
-	}
-	r.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		_ = cmd.Wait()
-		if r.Failed() {
-			r.Logf("%s said:\n%s", filepath.Base(path), said.String())
-		}
-	})
-	return cmd.Process.Pid
-}
-
-func awaitPort(t testing.TB, address string) {
-	t.Helper()
-	testkit.Await(t, address+" to answer", func() bool {
-		conn, err := net.DialTimeout("tcp", address, time.Second)
-		return err == nil && conn.Close() == nil
-	})
-}
-
-// wire passes connections on to the gateway, and counts them, and the bytes that are sent there.
-type wire struct {
-	address            string
-	connections, bytes atomic.Int64
-}
-
-func newWire(t testing.TB, to string) *wire {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = l.Close() })
-	w := &wire{address: l.Addr().String()}
-	go func() {
-		for {
-			from, err := l.Accept()
-			if err != nil {
-				return
-			}
-			w.connections.Add(1)
-			go w.pass(from, to)
-		}
-	}()
-	return w
-}
-
-func (w *wire) pass(from net.Conn, address string) {
-	defer from.Close()
-	to, err := net.Dial("tcp", address)
-	if err != nil {
-		return
-	}
-	defer to.Close()
-	go func() {
-		_, _ = io.Copy(from, to)
-		_ = from.(*net.TCPConn).CloseWrite() // as the gateway does: it may still have to read, and a reset would remove its answer
-	}()
-	_, _ = io.Copy(io.MultiWriter(to, w), from)
-}
-
-// Write implements io.Writer.
-func (w *wire) Write(p []byte) (int, error) {
-	w.bytes.Add(int64(len(p)))
-	return len(p), nil
+	cmd := process.Command(path, args...)
+	cmd.Dir, cmd.Env = r.dir, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + r.dir, "CADDY_ADMIN=unix/" + r.dir + "/admin"}
+	return process.Start(r.TB, cmd)
 }

@@ -19,7 +19,7 @@ func TestAWatchOutlastsTimeoutsAndTellsAnOutageFromAShutdown(t *testing.T) {
 	p := proxies[0]
 	p.flags = " --timeout 5s"
 	r := p.startFor(t, cluster.Addrs(), false)
-	r.proxy = "http://" + r.wire.address
+	r.proxy = "http://" + r.wire.Addr
 	ada := bearer(r.issue("shop", "ada", nil))
 	var lines *bufio.Scanner
 	await := func(want string) {
@@ -43,6 +43,6 @@ func TestAWatchOutlastsTimeoutsAndTellsAnOutageFromAShutdown(t *testing.T) {
 	cluster.Start(0)
 	watch()
 	await(":")
-	_ = syscall.Kill(r.pid, syscall.SIGTERM)
+	r.gateway.Signal(syscall.SIGTERM)
 	await("data: shutdown")
 }

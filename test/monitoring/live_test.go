@@ -3,7 +3,6 @@
 package monitoring_test
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,7 +12,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -25,6 +23,7 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 const (
@@ -79,28 +78,10 @@ func TestPrometheusAnswersEveryQueryAboutARealCluster(t *testing.T) {
 // eventually repeats try twice a second until it succeeds.
 func eventually(t *testing.T, try func() error) {
 	t.Helper()
-	deadline, tick := time.After(patience), time.Tick(500*time.Millisecond)
-	for err := try(); err != nil; err = try() {
-		select {
-		case <-deadline:
-			t.Fatalf("after %s:\n%v", patience, err)
-		case <-tick:
-		}
+	var err error
+	if !testkit.Poll(500*time.Millisecond, patience, func() bool { err = try(); return err == nil }) {
+		t.Fatalf("after %s:\n%v", patience, err)
 	}
-}
-
-// start runs a program until the test ends, and shows its output if the test fails.
-func start(t *testing.T, name string, args ...string) {
-	t.Helper()
-	var out bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), name, args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = []string{}, &out, &out
-	must(t, cmd.Start())
-	t.Cleanup(func() {
-		if _ = cmd.Wait(); t.Failed() {
-			t.Logf("what %s printed:\n%s", name, &out)
-		}
-	})
 }
 
 var web = http.Client{Timeout: time.Minute}
@@ -122,8 +103,8 @@ func startPrometheus(t *testing.T, binary string, targets map[string]string) pro
 	dir, address := t.TempDir(), e2e.FreeAddress(loopback)
 	must(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600))
 	must(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(read(t, folder+"alerts.yml")), 0o600))
-	start(t, binary, "--config.file", filepath.Join(dir, "prometheus.yml"),
-		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address)
+	process.Start(t, process.Command(binary, "--config.file", filepath.Join(dir, "prometheus.yml"),
+		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address))
 	return prometheus("http://" + address)
 }
 
@@ -215,20 +196,11 @@ type application struct {
 
 func startApplication(t *testing.T, cluster *e2e.Cluster, probes string) application {
 	t.Helper()
-	env := cluster.Env()
-	cfg := client.Config{
-		CAFile: env["KEYQUORUM_TLS_CA"], CertFile: env["KEYQUORUM_TLS_CERT"], KeyFile: env["KEYQUORUM_TLS_KEY"],
-	}
-	for _, n := range cluster.Nodes {
-		cfg.Addrs = append(cfg.Addrs, n.Addr())
-	}
-	kq, err := client.New(cfg)
-	must(t, err)
-	t.Cleanup(kq.Close)
 	address := e2e.FreeAddress(loopback)
-	start(t, testkit.Binary(t), "gateway", "--listen", address, "--probe-listen", probes, "--addr", strings.Join(cfg.Addrs, ","),
-		"--tls-ca", cfg.CAFile, "--tls-cert", cfg.CertFile, "--tls-key", cfg.KeyFile)
-	return application{kq, "http://" + address}
+	gateway := process.Command(testkit.Binary(t), "gateway", "--listen", address, "--probe-listen", probes)
+	gateway.Env = cluster.Environ()
+	process.Start(t, gateway)
+	return application{cluster.Application(), "http://" + address}
 }
 
 // visit logs a user in, requests two pages, logs out, and requests another.

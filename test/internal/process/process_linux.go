@@ -1,11 +1,20 @@
-package e2e
+package process
 
 import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"syscall"
 )
+
+func signalIfOrphaned(cmd *exec.Cmd, s syscall.Signal) {
+	if cmd.SysProcAttr == nil {
+		cmd.SysProcAttr = new(syscall.SysProcAttr)
+	}
+	cmd.SysProcAttr.Pdeathsig = s
+}
 
 // standsStill reports whether all threads of a process are stopped. After the signal, running threads continue for a moment.
 func standsStill(pid int) bool {
