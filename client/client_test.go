@@ -17,6 +17,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -193,12 +194,10 @@ func TestALogOutWithAnOldTokenIsFinal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	poll := time.NewTicker(50 * time.Millisecond)
-	defer poll.Stop()
-	for !errors.Is(err, client.ErrInvalidToken) {
-		<-poll.C
-		_, err = kq.Verify(t.Context(), first)
-	}
+	testkit.Await(t, "the token to expire", func() bool {
+		_, err := kq.Verify(t.Context(), first)
+		return errors.Is(err, client.ErrInvalidToken)
+	})
 	newest := token(t, kq, "alice") // with a new key
 	if err := kq.Logout(t.Context(), old); err != nil {
 		t.Fatal(err)

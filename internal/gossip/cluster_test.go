@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // maxWait is how long a test waits for an event. It does not measure speed.
@@ -29,7 +31,7 @@ type node struct {
 	*Gossip
 	t    *testing.T
 	net  *cable
-	log  *logBook
+	log  *testkit.Log
 	stop func() // stops Run and waits for its end; can be called again
 }
 
@@ -58,7 +60,7 @@ func nervous(conf *memberlist.Config) {
 
 func bootAs(t *testing.T, id string, mood func(*memberlist.Config), change func(*Config), seeds []string) *node {
 	t.Helper()
-	n := &node{t: t, net: &cable{}, log: &logBook{}}
+	n := &node{t: t, net: &cable{}, log: &testkit.Log{}}
 	cfg := Config{
 		Listen: "127.0.0.1:0", Key: bytes.Repeat([]byte{7}, KeySize), Label: "test", Seeds: seeds,
 		NodeID: id, RPCAddress: id + ".example:7400", RaftAddress: id + ".example:7401",
@@ -129,21 +131,13 @@ func (n *node) awaitsThat(ok func() bool, want any) {
 }
 
 // startOnce starts a node. If another process uses the port, it waits until the port is free.
-func startOnce(t *testing.T, cfg Config, tune func(*memberlist.Config)) (*Gossip, error) {
+func startOnce(t *testing.T, cfg Config, tune func(*memberlist.Config)) (g *Gossip, err error) {
 	t.Helper()
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
-	for end := time.After(maxWait); ; {
-		g, err := start(cfg, quick, tune)
-		if err == nil || !strings.Contains(err.Error(), "address already in use") {
-			return g, err
-		}
-		select {
-		case <-again.C:
-		case <-end:
-			return nil, err
-		}
-	}
+	testkit.Within(maxWait, func() bool {
+		g, err = start(cfg, quick, tune)
+		return err == nil || !strings.Contains(err.Error(), "address already in use")
+	})
+	return g, err
 }
 
 // cable is a node's transport, which tests can disconnect from other nodes.
@@ -216,68 +210,20 @@ func addrs(nodes []*node) []string {
 	return out
 }
 
-// logBook is a log that tests can wait on.
-type logBook struct {
-	mu    sync.Mutex
-	lines bytes.Buffer
-	news  chan struct{}
-}
-
-func (l *logBook) Write(line []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.news != nil {
-		close(l.news)
-		l.news = nil
-	}
-	return l.lines.Write(line)
-}
-
-func (l *logBook) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.lines.String()
-}
-
-func (l *logBook) next() <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.news == nil {
-		l.news = make(chan struct{})
-	}
-	return l.news
-}
-
-// awaits waits until the log has the text n times.
-func (l *logBook) awaits(t *testing.T, n int, text string) {
-	t.Helper()
-	end := time.After(maxWait)
-	for {
-		news := l.next()
-		if strings.Count(l.String(), text) >= n {
-			return
-		}
-		select {
-		case <-news:
-		case <-end:
-			t.Fatalf("%q was not logged %d times:\n%s", text, n, l)
-		}
+// awaitsLog waits until the node has logged the text so many times.
+func (n *node) awaitsLog(times int, text string) {
+	n.t.Helper()
+	if !testkit.Within(maxWait, func() bool { return strings.Count(n.log.String(), text) >= times }) {
+		n.t.Fatalf("%q was not logged %d times:\n%s", text, times, n.log)
 	}
 }
 
 // noneLeft waits until no other goroutine runs code of memberlist or of this package.
 func noneLeft(t *testing.T) {
 	t.Helper()
-	end := time.Now().Add(maxWait)
-	for {
-		left := goroutines()
-		if len(left) == 0 {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("%d goroutines are left:\n%s", len(left), strings.Join(left, "\n\n"))
-		}
-		runtime.Gosched()
+	var left []string
+	if !testkit.Within(maxWait, func() bool { left = goroutines(); return len(left) == 0 }) {
+		t.Fatalf("%d goroutines are left:\n%s", len(left), strings.Join(left, "\n\n"))
 	}
 }
 

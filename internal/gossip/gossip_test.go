@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func TestNodesFindEachOtherThroughOneSeed(t *testing.T) {
@@ -34,11 +36,11 @@ func TestASeedThatStartsLater(t *testing.T) {
 	addr := first.Addr()
 	first.stop()
 	b := boot(t, "b", nil, addr, "name.invalid:7402")
-	b.log.awaits(t, 1, "no other node was reached")
+	b.awaitsLog(1, "no other node was reached")
 	a := boot(t, "a", func(c *Config) { c.Listen = addr })
 	a.awaits("b")
 	b.awaits("a")
-	b.log.awaits(t, 1, "reached other nodes")
+	b.awaitsLog(1, "reached other nodes")
 }
 
 func TestANodeIgnoresItsOwnAddressInTheSeeds(t *testing.T) {
@@ -61,8 +63,8 @@ func TestAnotherKeyOrLabelIsAnotherCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a := boot(t, "a", nil)
 			b := boot(t, "b", change, a.Addr())
-			b.log.awaits(t, 1, "no other node was reached")
-			b.log.awaits(t, 3, "a node was not reached")
+			b.awaitsLog(1, "no other node was reached")
+			b.awaitsLog(3, "a node was not reached")
 			if !a.roster.alone() || !b.roster.alone() {
 				t.Errorf("the two clusters merged: %v, %v", a.roster.nodes(), b.roster.nodes())
 			}
@@ -92,7 +94,7 @@ func TestNodesWithInvalidMetadataAreIgnored(t *testing.T) {
 	for name, buf := range rubbish {
 		t.Run(name, func(t *testing.T) {
 			joinAsStranger(t, "stranger "+name, buf, a)
-			a.log.awaits(t, 1, `node="stranger `+name)
+			a.awaitsLog(1, `node="stranger `+name)
 			a.awaits("b")
 		})
 	}
@@ -106,7 +108,7 @@ func joinAsStranger(t *testing.T, name string, buf []byte, to *node) {
 	conf.Name, conf.Label, conf.SecretKey = name, to.cfg.Label, to.cfg.Key
 	conf.BindAddr, conf.BindPort = "127.0.0.1", 0
 	conf.Delegate = &stranger{meta: buf}
-	conf.LogOutput = &logBook{}
+	conf.LogOutput = &testkit.Log{}
 	list, err := memberlist.Create(conf)
 	if err != nil {
 		t.Fatal(err)

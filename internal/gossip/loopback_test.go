@@ -61,7 +61,7 @@ func TestListeningAtANameThatResolvesToLoopbackIsReported(t *testing.T) {
 	var dns names
 	dns.use(t)
 	dns.published.Store(true)
-	boot(t, "a", func(c *Config) { c.Listen = "a.test:0" }).log.awaits(t, 1, "/etc/hosts")
+	boot(t, "a", func(c *Config) { c.Listen = "a.test:0" }).awaitsLog(1, "/etc/hosts")
 }
 
 func TestTheSystemKnowsItsAddresses(t *testing.T) {

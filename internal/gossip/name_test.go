@@ -78,7 +78,7 @@ func TestANodeWhoseNameIsPublishedLater(t *testing.T) {
 	dns.use(t)
 	a := boot(t, "a", nil)
 	b := boot(t, "b", func(c *Config) { c.Advertise = "b.test" }, a.Addr())
-	b.log.awaits(t, 1, "this node's own name cannot be looked up")
+	b.awaitsLog(1, "this node's own name cannot be looked up")
 	stranger, err := net.Dial("udp", b.Addr())
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +90,7 @@ func TestANodeWhoseNameIsPublishedLater(t *testing.T) {
 	dns.published.Store(true)
 	b.awaits("a")
 	a.awaits("b")
-	b.log.awaits(t, 1, "this node's own name can be looked up now")
+	b.awaitsLog(1, "this node's own name can be looked up now")
 }
 
 func TestANodeWhoseNameIsNotPublishedCanStop(t *testing.T) {
@@ -106,6 +106,6 @@ func TestANodeWhoseNameIsNotPublishedCanStop(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	a.log.awaits(t, 1, "this node's own name cannot be looked up")
+	a.awaitsLog(1, "this node's own name cannot be looked up")
 	a.stop()
 }

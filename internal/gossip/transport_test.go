@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keyquorum/keyquorum/internal/refusal"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // These are the first bytes of memberlist's messages.
@@ -53,7 +54,7 @@ func TestAnnouncedSizesDoNotFillTheLog(t *testing.T) {
 	for _, line := range []string{
 		"[WARN] memberlist: Remote node state size is (20971520) limit is (20971520)\n", "Err: Could not set the deadline: closed\n",
 	} {
-		log := &logBook{}
+		log := &testkit.Log{}
 		logger := slog.New(slog.NewTextHandler(log, nil))
 		w := &logWriter{log: logger, refused: refusal.New(logger, prometheus.NewRegistry())}
 		for range 9 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -32,7 +33,7 @@ func TestTheDataDirectoryHasTheClustersFormat(t *testing.T) {
 			if !run.upgrade {
 				return
 			}
-			await(t, "a leader", s.Leading)
+			testkit.Await(t, "a leader", s.Leading)
 			if _, err := s.Services.Upgrade.Upgrade(ctx, &v1.UpgradeRequest{}); err != nil {
 				t.Error(err)
 			}

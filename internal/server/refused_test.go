@@ -14,12 +14,13 @@ import (
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // Each kind of refused caller is in the metrics, and in the log at the usual level.
 func TestRefusedCallersAreLoggedAndCounted(t *testing.T) {
 	ca := certstest.New(t)
-	logs, registry := new(syncBuffer), prometheus.NewRegistry()
+	logs, registry := new(testkit.Log), prometheus.NewRegistry()
 	cfg := testServer(t.TempDir(), testKeyring(t), logs)
 	useTLS(&cfg, ca.Node(t, cfg.Name, loopback))
 	cfg.Node.Logger, cfg.Node.Registry = slog.New(slog.NewTextHandler(logs, nil)), registry
@@ -27,7 +28,7 @@ func TestRefusedCallersAreLoggedAndCounted(t *testing.T) {
 		attack(t, ca, m)
 		for _, kind := range []string{"no-credentials", "api-token", "role", "tls", "raft", "gossip"} {
 			line := regexp.MustCompile(`level=WARN msg=refused kind=` + kind + ` count=1 for_example=127\.0\.0\.1 reason=`)
-			await(t, "a line about "+kind, func() bool { return line.MatchString(logs.String()) })
+			testkit.Await(t, "a line about "+kind, func() bool { return line.MatchString(logs.String()) })
 		}
 	})
 	if strings.Contains(logs.String(), "hush") {

@@ -17,6 +17,7 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -45,12 +46,7 @@ func TestDataDirectoriesOfReleasedFormatsOpenWhole(t *testing.T) {
 			cfg.Node.Wall = func() time.Time { return time.Now().Add(-age) }
 
 			runServer(t, cfg, func(ctx context.Context, s *server.Server) {
-				for end, poll := time.Now().Add(time.Minute), time.Tick(time.Millisecond); s.Ready() != nil; <-poll {
-					if time.Now().After(end) {
-						t.Error(s.Ready())
-						return
-					}
-				}
+				testkit.Eventually(t, s.Ready)
 				for file, want := range map[string]v1.VerifyResponse_Reason{
 					"valid": v1.VerifyResponse_NONE, "revoked": v1.VerifyResponse_KEY_NOT_FOUND,
 				} {

@@ -17,6 +17,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
@@ -148,7 +149,7 @@ func TestMembersChangeToANewCAUnderLoad(t *testing.T) {
 	settle := func() {
 		t.Helper()
 		from := asked.Load()
-		await(t, "requests in between", func() bool { return asked.Load() > from+20 })
+		testkit.Await(t, "requests in between", func() bool { return asked.Load() > from+20 })
 	}
 	settle()
 	for _, h := range everybody {
@@ -173,7 +174,7 @@ func TestMembersChangeToANewCAUnderLoad(t *testing.T) {
 	_ = load.Wait()
 	// Everything must also work with new connections.
 	dialled.cut()
-	await(t, "new connections between the members", func() bool {
+	testkit.Await(t, "new connections between the members", func() bool {
 		tokens := keyquorumv1connect.NewTokenServiceClient(ada.http(), c.url(1))
 		_, err := tokens.Issue(t.Context(), &v1.IssueRequest{User: "bob"})
 		return err == nil

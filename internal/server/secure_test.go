@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,7 +12,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -27,6 +25,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/timing"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -40,20 +39,8 @@ type secureCluster struct {
 	keyring *seal.Keyring
 	members []*server.Server
 	files   []certs.Files
-	logs    *syncBuffer
+	logs    *testkit.Log
 }
-
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-func (b *syncBuffer) String() string { b.mu.Lock(); defer b.mu.Unlock(); return b.b.String() }
 
 const loopback = "127.0.0.1"
 
@@ -70,7 +57,7 @@ func startSecure(t *testing.T) *secureCluster {
 // A heartbeat of 0 is the default.
 func startSecureWith(t *testing.T, ca *certstest.CA, dial conns.Dial, heartbeat time.Duration, files func(name string) certs.Files) *secureCluster {
 	t.Helper()
-	c := &secureCluster{t: t, ca: ca, keyring: testKeyring(t), logs: new(syncBuffer)}
+	c := &secureCluster{t: t, ca: ca, keyring: testKeyring(t), logs: new(testkit.Log)}
 	ctx, stop := context.WithCancel(t.Context())
 	var all errgroup.Group
 	t.Cleanup(func() {
@@ -116,7 +103,7 @@ func (c *secureCluster) found() {
 	if _, err := cluster.Init(c.t.Context(), &v1.InitRequest{}); err != nil {
 		c.t.Fatal(err)
 	}
-	await(c.t, "three ready members", func() bool {
+	testkit.Await(c.t, "three ready members", func() bool {
 		for _, m := range c.members {
 			if m.Ready() != nil || len(m.View().Members()) != 3 {
 				return false
@@ -194,7 +181,7 @@ func TestASecureClusterWorks(t *testing.T) {
 	olga := httpAs(t, c.ca.Client(t, "olga", identity.Auditor))
 	for i := range c.members {
 		var got []string
-		await(t, fmt.Sprintf("the records of the tokens at n%d", i+1), func() bool {
+		testkit.Await(t, fmt.Sprintf("the records of the tokens at n%d", i+1), func() bool {
 			got = issuers(t, keyquorumv1connect.NewAuditServiceClient(olga, c.url(i)))
 			return len(got) == len(want)
 		})
@@ -231,7 +218,7 @@ func TestALeaderWhoseCertificateExpiredIsReplaced(t *testing.T) {
 		return ca.Node(t, name, loopback)
 	})
 	caller := httpAs(t, ca.Client(t, "ada", identity.Issuer, identity.Operator))
-	await(t, "another leader", func() bool {
+	testkit.Await(t, "another leader", func() bool {
 		res, err := keyquorumv1connect.NewClusterServiceClient(caller, c.url(1)).Status(t.Context(), &v1.StatusRequest{})
 		return err == nil && slices.ContainsFunc(res.GetMembers(), func(m *v1.Member) bool { return m.GetNodeId() == res.GetLeaderId() && m.GetName() != "n1" })
 	})
@@ -253,7 +240,7 @@ func TestAPITokensAreValidAtAllNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	access := keyquorumv1connect.NewAccessServiceClient(c.bearing(first.GetToken()), c.url(1))
-	await(t, "the operator's token at n2", func() bool {
+	testkit.Await(t, "the operator's token at n2", func() bool {
 		_, err := access.ListAPITokens(t.Context(), &v1.ListAPITokensRequest{})
 		return err == nil
 	})
@@ -269,7 +256,7 @@ func TestAPITokensAreValidAtAllNodes(t *testing.T) {
 		return err
 	}
 	for i := range c.members {
-		await(t, fmt.Sprintf("the token at n%d", i+1), func() bool { return verify(i) == nil })
+		testkit.Await(t, fmt.Sprintf("the token at n%d", i+1), func() bool { return verify(i) == nil })
 	}
 	list, err := access.ListAPITokens(t.Context(), &v1.ListAPITokensRequest{})
 	if err != nil || len(list.GetTokens()) != 2 {

@@ -24,6 +24,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/timing"
 	"github.com/keyquorum/keyquorum/rpc"
@@ -74,7 +75,7 @@ func runServer(t *testing.T, cfg server.Config, do func(context.Context, *server
 
 func TestNoKeyMaterialReachesTheDiskOrTheLog(t *testing.T) {
 	dir, keyring := t.TempDir(), testKeyring(t)
-	var logs syncBuffer
+	var logs testkit.Log
 	var needles [][]byte
 	runServer(t, testServer(dir, keyring, &logs), func(ctx context.Context, m *server.Server) {
 		for i := range 20 {
@@ -134,7 +135,7 @@ func search(t *testing.T, where string, content []byte, needles [][]byte) {
 // awaitSnapshot waits until there is a snapshot with users on the disk.
 func awaitSnapshot(t *testing.T, dir string) {
 	t.Helper()
-	await(t, "a snapshot", func() bool {
+	testkit.Await(t, "a snapshot", func() bool {
 		found, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", "state.bin"))
 		return err == nil && slices.ContainsFunc(found, func(path string) bool {
 			content, err := os.ReadFile(path)
@@ -143,25 +144,9 @@ func awaitSnapshot(t *testing.T, dir string) {
 	})
 }
 
-// await waits until ok returns true, or the test times out.
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	for !ok() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("timed out while waiting for %s", what)
-		case <-ticker.C:
-		}
-	}
-}
-
 func TestAMemberHasItsStateAfterARestart(t *testing.T) {
 	dir, keyring := t.TempDir(), testKeyring(t)
-	var logs syncBuffer
+	var logs testkit.Log
 	var token string
 	runServer(t, testServer(dir, keyring, &logs), func(ctx context.Context, m *server.Server) {
 		res, err := m.Services.Tokens.Issue(rpc.WithOrigin(ctx, fsm.Origin{Actor: "test", Node: "one"}), &v1.IssueRequest{User: "ada"})
@@ -171,7 +156,7 @@ func TestAMemberHasItsStateAfterARestart(t *testing.T) {
 		token = res.GetToken()
 	})
 	runServer(t, testServer(dir, keyring, &logs), func(ctx context.Context, m *server.Server) {
-		await(t, "the member to be ready", func() bool { return m.Ready() == nil })
+		testkit.Await(t, "the member to be ready", func() bool { return m.Ready() == nil })
 		res, err := m.Services.Tokens.Verify(ctx, &v1.VerifyRequest{Token: token})
 		if err != nil || !res.GetValid() {
 			t.Errorf("after a restart: %v, %v", res, err)
@@ -181,7 +166,7 @@ func TestAMemberHasItsStateAfterARestart(t *testing.T) {
 
 func TestAnotherKeyringIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 	dir := t.TempDir()
-	var logs syncBuffer
+	var logs testkit.Log
 	runServer(t, testServer(dir, testKeyring(t), &logs), func(context.Context, *server.Server) {})
 	before := contents(t, dir)
 	_, err := server.Open(testServer(dir, testKeyring(t), &logs))
@@ -195,7 +180,7 @@ func TestAnotherKeyringIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 
 func TestADirectoryInUseIsRefused(t *testing.T) {
 	dir, keyring := t.TempDir(), testKeyring(t)
-	var logs syncBuffer
+	var logs testkit.Log
 	runServer(t, testServer(dir, keyring, &logs), func(context.Context, *server.Server) {
 		if _, err := server.Open(testServer(dir, keyring, &logs)); !errors.Is(err, datadir.ErrInUse) {
 			t.Errorf("got %v", err)

@@ -7,13 +7,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 const dependencies = "docs/internals/decisions/0007-dependencies.md"
 
 // Every direct dependency in go.mod needs a reason in the decision record about dependencies.
 func TestDependenciesHaveReasons(t *testing.T) {
-	dir := root(t)
+	dir := testkit.Root()
 	record, err := os.ReadFile(filepath.Join(dir, dependencies))
 	if err != nil {
 		t.Fatal(err)

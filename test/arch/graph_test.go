@@ -8,11 +8,12 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 const module = "github.com/keyquorum/keyquorum"
@@ -34,26 +35,13 @@ func path(importPath string) (folder string, ok bool) {
 	return strings.CutPrefix(importPath, module+"/")
 }
 
-// root returns the module's folder.
-func root(t *testing.T) string {
-	t.Helper()
-	dir, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(filepath.Join(dir, "go.mod")); err != nil {
-		t.Fatalf("the module's root is not where this test expects it: %v", err)
-	}
-	return dir
-}
-
 // packages returns the module's packages with their imports.
 //
 // go test reuses a cached result if the files that the test itself opened have not changed, and it does not see what go list
 // opens. So packages reads the folders too.
 func packages(t *testing.T) []pkg {
 	t.Helper()
-	dir := root(t)
+	dir := testkit.Root()
 	if err := filepath.WalkDir(dir, noteFolder); err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"unicode"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 var (
@@ -22,7 +24,7 @@ var (
 )
 
 func TestDocumentsLinkToWhatExists(t *testing.T) {
-	dir := root(t)
+	dir := testkit.Root()
 	seen := 0
 	err := filepath.WalkDir(dir, func(file string, d fs.DirEntry, err error) error {
 		if err != nil {

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // impure has the packages that make a result depend on more than its arguments.
@@ -34,7 +36,7 @@ var impure = map[string]string{
 var clocks = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Local"}
 
 func TestStateIsPure(t *testing.T) {
-	dir := filepath.Join(root(t), "fsm")
+	dir := testkit.Root("fsm")
 	seen := 0
 	err := filepath.WalkDir(dir, func(file string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {

@@ -11,12 +11,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // In a synctest bubble, a sleep takes no real time and is always long enough. Elsewhere it is either too short or too long. So
 // only the tests of packages that use bubbles may sleep.
 func TestOnlyBubblesSleep(t *testing.T) {
-	dir := root(t)
+	dir := testkit.Root()
 	err := filepath.WalkDir(dir, func(folder string, d fs.DirEntry, err error) error {
 		if err == nil {
 			err = noteFolder(folder, d, nil)

@@ -1,15 +1,14 @@
 package main
 
 import (
-	"bytes"
 	"io"
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func TestFormsOfOtherSitesAreRefused(t *testing.T) {
@@ -83,26 +82,8 @@ func TestAFormThatIsTooLongIsNotRead(t *testing.T) {
 	}
 }
 
-// safeBuffer is a log that several goroutines write to.
-type safeBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *safeBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *safeBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
-
 func TestTheLogHasNoSecrets(t *testing.T) {
-	var log safeBuffer
+	var log testkit.Log
 	app := start(t, clienttest.New(t), &log)
 	b := newBrowser(t, chrome)
 	b.logIn(app, "ada", bobsPassword)

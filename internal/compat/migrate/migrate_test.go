@@ -25,6 +25,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/timing"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -124,11 +125,13 @@ func (f *fixture) serve() (accepted string, _ *fsm.View) {
 	go func() { done <- s.Run(ctx) }()
 	defer func() { stop(); check(<-done) }()
 	for token := range strings.FieldsSeq(f.files["valid"] + f.files["revoked"]) {
-		res, err := s.Services.Tokens.Verify(ctx, &v1.VerifyRequest{Token: token})
-		for retry := time.Tick(10 * time.Millisecond); err != nil && ctx.Err() == nil; <-retry {
-			res, err = s.Services.Tokens.Verify(ctx, &v1.VerifyRequest{Token: token})
-		}
-		accepted += cmp.Or(must(res, err).GetUser(), "-") + " "
+		testkit.Eventually(f.t, func() error {
+			res, err := s.Services.Tokens.Verify(ctx, &v1.VerifyRequest{Token: token})
+			if err == nil {
+				accepted += cmp.Or(res.GetUser(), "-") + " "
+			}
+			return err
+		})
 	}
 	return strings.TrimSpace(accepted), s.View()
 }

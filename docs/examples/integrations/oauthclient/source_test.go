@@ -13,6 +13,7 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
 	"github.com/keyquorum/keyquorum/docs/examples/integrations/oauthclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func must(t *testing.T, err error) {
@@ -23,7 +24,7 @@ func must(t *testing.T, err error) {
 }
 
 // startGateway returns the URL of a new gateway.
-func startGateway(t *testing.T, binary, node, password string) string {
+func startGateway(t *testing.T, node, password string) string {
 	t.Helper()
 	args := []string{"gateway", "--json", "--listen", "127.0.0.1:0", "--addr", node, "--refresh", "--public-refresh"}
 	if password != "" {
@@ -31,7 +32,7 @@ func startGateway(t *testing.T, binary, node, password string) string {
 		must(t, os.WriteFile(file, []byte(password), 0o600))
 		args[len(args)-1] = "--secret-file=" + file
 	}
-	cmd := exec.CommandContext(t.Context(), binary, args...)
+	cmd := exec.CommandContext(t.Context(), testkit.Binary(t), args...)
 	log, err := cmd.StderrPipe()
 	must(t, err)
 	must(t, cmd.Start())
@@ -42,14 +43,10 @@ func startGateway(t *testing.T, binary, node, password string) string {
 }
 
 func TestASourceStaysLoggedInUntilACopyIsUsed(t *testing.T) {
-	binary := filepath.Join(t.TempDir(), "keyquorum")
-	build := exec.CommandContext(t.Context(), "go", "build", "-C", "../../../..", "-o", binary, "./cmd/keyquorum")
-	build.Stderr = t.Output()
-	must(t, build.Run())
 	for name, password := range map[string]string{"public": "", "confidential": "a password + 100% more"} {
 		t.Run(name, func(t *testing.T) {
 			cluster := clienttest.New(t)
-			gateway := startGateway(t, binary, cluster.Addrs()[0], password)
+			gateway := startGateway(t, cluster.Addrs()[0], password)
 			kq := cluster.Client(client.Config{})
 			login, err := kq.Issue(t.Context(), "ada", nil, client.WithRefresh(0, 0))
 			must(t, err)
