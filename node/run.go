@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // Run works until ctx ends, or until an error after which the node must not continue, which it returns. Before it returns, it stops
@@ -219,10 +220,8 @@ func (n *Node) checkKeyring(ctx context.Context) error {
 	}
 	n.log.Warn("the keyring does not match this node's old state; it is checked again once this node has caught up", "error", first)
 	for n.freshness.Round(ctx, false) != nil {
-		select {
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, 100*time.Millisecond) {
 			return nil
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 	return n.keyring.Keyring.Check(n.fsm.View())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 const (
@@ -22,13 +23,7 @@ const (
 
 // fill gets missing entries from other nodes until ctx ends.
 func (t *Trail) fill(ctx context.Context) {
-	wait := retry
-	for {
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return
-		}
+	for wait := retry; pace.Sleep(ctx, wait); {
 		wait = min(2*wait, maxRetry)
 		missing := t.missing()
 		for slices.ContainsFunc(missing, func(g audit.Gap) bool { return t.fillGap(ctx, g) }) {

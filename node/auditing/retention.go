@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // retainer is a Store that deletes old records, as auditfile.Store does.
@@ -25,16 +26,12 @@ func (t *Trail) Expire(ctx context.Context, clock Clock) error {
 	if !ok {
 		return nil
 	}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(time.Second):
-		}
+	for pace.Sleep(ctx, time.Second) {
 		if now, known := clock.Now(); known {
 			store.Expire(now)
 		}
 	}
+	return nil
 }
 
 // forget gives up a gap that is older than the records of all peers, and reports whether it did. Each node that joins

@@ -14,6 +14,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // Defaults of Config.
@@ -206,12 +208,7 @@ func (c *Clock) Offsets() map[string]time.Duration {
 }
 
 // MeasureNow makes Run measure at once, after the voters have changed. It never blocks.
-func (c *Clock) MeasureNow() {
-	select {
-	case c.measureNow <- struct{}{}:
-	default:
-	}
-}
+func (c *Clock) MeasureNow() { pace.Wake(c.measureNow) }
 
 // wall returns the node's wall clock without the monotonic reading, which Sub would prefer.
 func (c *Clock) wall() time.Time { return c.cfg.Wall().Round(0) }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // AwaitLeadership waits until this node has applied all that was committed before it led. It returns false if this node does not
@@ -38,10 +39,7 @@ func (r *Raft) barrier(ctx context.Context, since time.Time) bool {
 			return false
 		}
 		r.cfg.Logger.Debug("the barrier has to be tried again", "error", err)
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		pace.Sleep(ctx, 50*time.Millisecond)
 	}
 	return false
 }
@@ -104,16 +102,10 @@ func (r *Raft) transferTimeout() time.Duration { return 4*r.cfg.Heartbeat + 2*ti
 
 // AwaitLeader returns the leader's id once there is one; empty if ctx ends first.
 func (r *Raft) AwaitLeader(ctx context.Context) string {
-	poll := time.NewTicker(10 * time.Millisecond)
-	defer poll.Stop()
-	for {
+	for range pace.NowAndEvery(ctx, 10*time.Millisecond) {
 		if id := r.LeaderID(); id != "" {
 			return id
 		}
-		select {
-		case <-ctx.Done():
-			return ""
-		case <-poll.C:
-		}
 	}
+	return ""
 }

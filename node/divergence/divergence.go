@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/node/peers"
 )
 
@@ -56,30 +57,22 @@ func (m *Monitor) Same(position, theirs uint64) bool {
 		return true
 	}
 	m.position.Store(position)
-	select {
-	case m.differs <- struct{}{}:
-	default:
-	}
+	pace.Wake(m.differs)
 	return false
 }
 
 // Run polls the voters whenever Same has found a difference, until ctx ends. It returns nil.
 func (m *Monitor) Run(ctx context.Context) error {
-	pause := time.NewTimer(0)
-	defer pause.Stop()
 	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-pause.C:
-		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-m.differs:
 			m.poll(ctx, m.position.Load())
 		}
-		pause.Reset(Pause)
+		if !pace.Sleep(ctx, Pause) {
+			return nil
+		}
 	}
 }
 

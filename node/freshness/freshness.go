@@ -21,6 +21,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 const (
@@ -149,7 +150,7 @@ func (f *Freshness) join(urgent bool) *round {
 		return r
 	}
 	f.next.urgent = f.next.urgent || urgent
-	signal(f.wanted)
+	pace.Wake(f.wanted)
 	return f.next
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // Run runs the rounds, one at a time, until ctx ends. From then on, the state counts as stale. It returns nil, and may be called once.
@@ -92,7 +93,7 @@ func (f *Freshness) await(r *round, proved <-chan error, cancel context.CancelFu
 	case err := <-proved:
 		return err
 	case <-f.wanted:
-		signal(f.wanted) // for who starts the next round
+		pace.Wake(f.wanted) // for who starts the next round
 		cancel()
 		if err := <-proved; err == nil { // it was just done
 			return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/node/peers"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1/peerv1connect"
@@ -121,10 +122,7 @@ func (s *Service) Goodbye(ctx context.Context) {
 		if err == nil {
 			return
 		}
-		select {
-		case <-time.After(retryAfter):
-		case <-ctx.Done():
-		}
+		pace.Sleep(ctx, retryAfter)
 	}
 }
 
@@ -177,16 +175,9 @@ func (s *Service) LeaderPosition(ctx context.Context) (uint64, error) {
 func (s *Service) whileLeads(ctx context.Context, leader string) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		watch := time.NewTicker(watchLeader)
-		defer watch.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-watch.C:
-				if s.Leader() != leader {
-					cancel(fault.ErrNoLeader)
-				}
+		for range pace.Every(ctx, watchLeader) {
+			if s.Leader() != leader {
+				cancel(fault.ErrNoLeader)
 			}
 		}
 	}()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // The leader waits max-staleness/perHold for other regular requests that can share a tick. So a large cluster costs as much as a
@@ -151,18 +152,11 @@ func (t *Ticks) join(atOnce, notify bool) *tick {
 		t.next = &tick{done: make(chan struct{})}
 	}
 	t.next.notify = t.next.notify || notify
-	signal(t.wanted)
+	pace.Wake(t.wanted)
 	if atOnce {
-		signal(t.hurry)
+		pace.Wake(t.hurry)
 	}
 	return t.next
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 func (t *Ticks) startTick() *tick {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/node/peers"
 )
 
@@ -81,7 +82,7 @@ func (r *Rewrapper) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		r.promote(ctx)
 		r.rewrap(ctx)
-		pause(ctx, rewrapInterval)
+		pace.Sleep(ctx, rewrapInterval)
 	}
 	return nil
 }
@@ -179,7 +180,7 @@ func (r *Rewrapper) rewrap(ctx context.Context) {
 	}
 	r.cfg.Logger.Log(ctx, level, "keys re-sealed", "keys", pass.done, "took", time.Since(pass.begun), "left", left, "cannot_be_opened", pass.stuck)
 	if pass.stuck > 0 {
-		pause(ctx, 30*rewrapInterval) // this node can do nothing about it
+		pace.Sleep(ctx, 30*rewrapInterval) // this node can do nothing about it
 	}
 }
 
@@ -220,7 +221,7 @@ func (p *pass) batch(ctx context.Context, from *fsm.View, keys []fsm.RewrapItem)
 	}
 	p.done += res.Rewrapped
 	cfg.Rewrapped(res.Rewrapped)
-	pause(ctx, max(time.Millisecond, time.Since(begun)))
+	pace.Sleep(ctx, max(time.Millisecond, time.Since(begun)))
 	return ctx.Err() == nil
 }
 
@@ -247,13 +248,4 @@ func (r *Rewrapper) report(ctx context.Context, err error) {
 	}
 	r.told = err.Error()
 	r.cfg.Logger.Warn("rotation of the master key failed, will retry", "error", err)
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // Watcher reloads the keyring at intervals, and applies added and dropped master keys. On an error, the node keeps the current
@@ -34,16 +35,10 @@ func (w *Watcher) Run(ctx context.Context) error {
 	if w.Provider == nil {
 		return nil
 	}
-	ticker := time.NewTicker(w.Interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-			w.load(ctx)
-		}
+	for range pace.Every(ctx, w.Interval) {
+		w.load(ctx)
 	}
+	return nil
 }
 
 // Reachable reports whether the provider answered last time.

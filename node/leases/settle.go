@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 )
 
@@ -31,10 +32,7 @@ func (b *Book) Settle(ctx context.Context, position uint64) uint64 {
 		}
 		select {
 		case <-acknowledged:
-			select {
-			case <-time.After(ackBatch):
-			case <-ctx.Done():
-			}
+			pace.Sleep(ctx, ackBatch)
 		case <-time.After(next):
 		case <-ctx.Done():
 			return done

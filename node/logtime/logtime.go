@@ -19,6 +19,7 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/node/clock"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -119,10 +120,8 @@ func (l *LogTime) Ahead() time.Duration {
 // Run sets the log's time right until ctx ends, when this node no longer leads. All that it needs to know is in the state, so the
 // next leader goes on where this one stops.
 func (l *LogTime) Run(ctx context.Context) error {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
 	told := false
-	for {
+	for range pace.NowAndEvery(ctx, interval) {
 		if err := l.correct(ctx); err != nil && ctx.Err() == nil {
 			l.cfg.Logger.Warn("the log's time could not be set right, will retry", "error", err)
 		}
@@ -131,12 +130,8 @@ func (l *LogTime) Run(ctx context.Context) error {
 			l.cfg.Logger.Error("no token is issued", "reason", advice)
 		}
 		told = advice != ""
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
 	}
+	return nil
 }
 
 // correct sets the log's time back if that is due, and ends the sessions that are dated ahead.

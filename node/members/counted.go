@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/node/peers"
 )
 
@@ -31,18 +32,14 @@ const countInterval = 100 * time.Millisecond
 // Counted stays nil: a standby that serves goes on while another node joins. A node that voted before it was started has nothing to
 // wait for.
 func (s *Service) AwaitVoters(ctx context.Context) error {
-	ticker := time.NewTicker(countInterval)
-	defer ticker.Stop()
 	voted := slices.Contains(s.Raft.Voters(), s.Self.ID)
 	promoted := uint64(0)
-	for !voted && !s.Self.Replica && !s.counts(ctx, &promoted) {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
+	for range pace.NowAndEvery(ctx, countInterval) {
+		if voted || s.Self.Replica || s.counts(ctx, &promoted) {
+			s.counted.Store(true)
+			break
 		}
 	}
-	s.counted.Store(true)
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/node/consensus/raftnet"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/node/keyring"
 	"github.com/keyquorum/keyquorum/node/peers"
 	"github.com/keyquorum/keyquorum/node/timing"
@@ -106,10 +107,8 @@ func (s *Service) alone(ctx context.Context) error {
 		if len(seen.founding) == 0 {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, 20*time.Millisecond) {
 			return seen.blocked()
-		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
@@ -184,16 +183,12 @@ func (s *Service) bootstrap(ctx context.Context) error {
 		return fmt.Errorf("bootstrap raft: %w", err)
 	}
 	s.Measure() // there is a voter to measure now
-	poll := time.NewTicker(10 * time.Millisecond)
-	defer poll.Stop()
-	for !s.Leading() {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w: this node did not win the founding election in time", fault.ErrNoLeader)
-		case <-poll.C:
+	for range pace.NowAndEvery(ctx, 10*time.Millisecond) {
+		if s.Leading() {
+			return nil
 		}
 	}
-	return nil
+	return fmt.Errorf("%w: this node did not win the founding election in time", fault.ErrNoLeader)
 }
 
 // found commits the founding and the founder's record.

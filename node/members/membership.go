@@ -23,6 +23,7 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/node/consensus/raftnet"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/node/peers"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 )
@@ -320,18 +321,12 @@ func (m *Manager) evict(ctx context.Context, id raft.ServerID, origin fsm.Origin
 // leads.
 func (m *Manager) Run(ctx context.Context) error {
 	watch := newWatch(m.cfg.Stable, goneAfter)
-	ticker := time.NewTicker(checkInterval)
-	defer ticker.Stop()
-	for {
+	for range pace.NowAndEvery(ctx, checkInterval) {
 		if err := m.step(ctx, watch); err != nil && ctx.Err() == nil && !errors.Is(err, fault.ErrNotLeader) {
 			m.cfg.Logger.Warn("a change of the members failed, will retry", "error", err)
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
 	}
+	return nil
 }
 
 // step makes at most one change.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/node/peers"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 )
@@ -104,20 +105,14 @@ const successorInterval = 2 * time.Second
 // WatchForSuccessor returns an error once a peer proves that this node's cluster was replaced, and nil when ctx ends.
 // KeepMember finds that out only without a leader, and old nodes that return together can elect one.
 func (s *Service) WatchForSuccessor(ctx context.Context) error {
-	ticker := time.NewTicker(successorInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	for range pace.Every(ctx, successorInterval) {
 		for _, err := range peers.All(ctx, s.strangers(), s.askStranger) {
 			if err != nil {
 				return err
 			}
 		}
 	}
+	return nil
 }
 
 // strangers returns the addresses at which discovery sees other nodes than the members of this node's cluster.

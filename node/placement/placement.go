@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/node/peers"
 )
 
@@ -91,14 +92,7 @@ func New(cfg Config) *Placement {
 func (p *Placement) Run(ctx context.Context) error {
 	since := make(map[string]time.Time) // since when each voter has been reliable
 	began, led, fit := time.Now(), time.Now(), time.Now()
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	for range pace.Every(ctx, interval) {
 		unfit := p.cfg.Unfit()
 		if p.cfg.Led() {
 			led = time.Now()
@@ -127,6 +121,7 @@ func (p *Placement) Run(ctx context.Context) error {
 			}
 		}
 	}
+	return nil
 }
 
 // yield transfers the leadership to any voter that accepts. Voters that are not fit refuse.

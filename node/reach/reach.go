@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 const (
@@ -162,16 +163,10 @@ func (r *Reach) majority(w way) (n, of int, ok bool) {
 
 // Run calls Look until ctx ends, and returns nil. Nothing else may delay it: the node would conclude that it was paused.
 func (r *Reach) Run(ctx context.Context) error {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-			r.Look()
-		}
+	for range pace.Every(ctx, interval) {
+		r.Look()
 	}
+	return nil
 }
 
 // Look updates the members, and logs which of them have stopped answering or answer again. It has to be called several times

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 )
 
@@ -137,10 +138,7 @@ func (w *wait) delayedBy(pending *peerv1.PendingUser) bool {
 func (p *progress) request(ctx context.Context, w *wait) {
 	res, err := p.ask(ctx, w)
 	if err != nil {
-		select {
-		case <-time.After(retryAfter):
-		case <-ctx.Done():
-		}
+		pace.Sleep(ctx, retryAfter)
 		res = nil
 	}
 	p.mu.Lock()

@@ -20,6 +20,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // checkInterval is the time between two checks of the former members.
@@ -181,12 +182,8 @@ func (r *Revocation) pass(ctx context.Context, deadline time.Duration) bool {
 		if left < 0 {
 			return true
 		}
-		timer := time.NewTimer(left + time.Microsecond)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		if !pace.Sleep(ctx, left+time.Microsecond) {
 			return false
-		case <-timer.C:
 		}
 	}
 }
@@ -224,18 +221,12 @@ func (r *Revocation) see(state *fsm.State, former []string, now time.Duration) {
 // Run notes former members until ctx ends, and on the leader has the state forget those that cannot be fresh any more. It returns
 // nil.
 func (r *Revocation) Run(ctx context.Context) error {
-	ticker := time.NewTicker(checkInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	for range pace.Every(ctx, checkInterval) {
 		if over := r.over(); len(over) > 0 && r.cfg.Leading() {
 			r.forget(ctx, over)
 		}
 	}
+	return nil
 }
 
 // over returns the former members that no longer count.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 const (
@@ -55,16 +56,10 @@ func New(cfg Config) *Rotator { return &Rotator{cfg: cfg.withDefaults()} }
 
 // Run rotates what is due until ctx ends, when this node no longer leads. What fails is tried again at the next check.
 func (r *Rotator) Run(ctx context.Context) error {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-timer.C:
-		}
-		timer.Reset(r.round(ctx))
+	for wait := time.Duration(0); pace.Sleep(ctx, wait); {
+		wait = r.round(ctx)
 	}
+	return nil
 }
 
 // round rotates one batch and returns the time until the next check.

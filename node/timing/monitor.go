@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 const (
@@ -42,15 +43,8 @@ const (
 
 // Run checks until ctx ends, and returns nil.
 func (m *Monitor) Run(ctx context.Context) error {
-	ticker := time.NewTicker(checkInterval)
-	defer ticker.Stop()
 	logged := make(map[problem]time.Time)
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	for range pace.Every(ctx, checkInterval) {
 		for _, p := range m.problems() {
 			if at, ever := logged[p]; !ever || time.Since(at) >= repeatInterval {
 				logged[p] = time.Now()
@@ -58,6 +52,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 			}
 		}
 	}
+	return nil
 }
 
 // Advice returns what to change; empty if the timing fits.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 const (
@@ -37,15 +38,8 @@ type Node interface {
 
 // Run works until ctx ends. It also reads the clocks while the node follows, so an election does not restart the hour.
 func Run(ctx context.Context, n Node, log *slog.Logger) error {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
 	var seen readings
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	for range pace.Every(ctx, interval) {
 		now, err := n.Now()
 		if err != nil {
 			continue
@@ -54,6 +48,7 @@ func Run(ctx context.Context, n Node, log *slog.Logger) error {
 			sweep(ctx, n, before, log)
 		}
 	}
+	return nil
 }
 
 func sweep(ctx context.Context, n Node, before time.Time, log *slog.Logger) {

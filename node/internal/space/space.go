@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 const (
@@ -80,12 +81,8 @@ func (m *Monitor) Run(ctx context.Context) error {
 }
 
 func repeat(ctx context.Context, interval time.Duration, do func()) {
-	for tick := time.Tick(interval); ctx.Err() == nil; {
+	for range pace.NowAndEvery(ctx, interval) {
 		do()
-		select {
-		case <-tick:
-		case <-ctx.Done():
-		}
 	}
 }
 
