@@ -44,9 +44,10 @@ func (n *Node) catchUpWarnings() []string {
 	return warnings
 }
 
-// returns connects the parts that handle a node's return. It implements freshness.Restarts and keys.Progress.
-type returns struct{ node *Node }
+// rejoinHooks connects the parts that handle a node which rejoins after an outage. It implements freshness.Restarts and
+// keys.Progress.
+type rejoinHooks struct{ node *Node }
 
-func (r returns) LastHeard(member string) (time.Duration, bool) { return r.node.lastHeard(member) }
-func (r returns) LimitEarlierRun(left time.Duration)            { r.node.leases.LimitEarlierRun(left) }
-func (r returns) CatchingUp() string                            { return r.node.catchingUp() }
+func (h rejoinHooks) LastHeard(id string) (time.Duration, bool) { return h.node.ticks.LastHeard(id) }
+func (h rejoinHooks) LimitEarlierRun(left time.Duration)        { h.node.leases.LimitEarlierRun(left) }
+func (h rejoinHooks) CatchingUp() string                        { return h.node.catchingUp() }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/node/auditing"
-	"github.com/keyquorum/keyquorum/node/revocation"
 )
 
 // metrics are about the node's own work. The metrics of requests are in rpc.
@@ -20,8 +19,6 @@ type metrics struct {
 	expiredSessions prometheus.Counter
 	surplus         prometheus.Counter
 	rounds          *prometheus.HistogramVec
-	settled         *prometheus.HistogramVec
-	slow            slowRevocations
 	rewrapped       prometheus.Counter
 }
 
@@ -43,11 +40,6 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 			Name: "keyquorum_freshness_round_seconds", Help: "Time that this node took to confirm with the leader that its state is current.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}, []string{"outcome"}),
-		settled: factory.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "keyquorum_revocation_seconds", Help: "Time until a revocation was final: all nodes applied it, or the state of an unresponsive node expired.",
-			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30},
-		}, []string{"outcome"}),
-		slow:            newSlowRevocations(factory),
 		rotations:       counter("keyquorum_rotations_total", "Keys that this node rotated as the leader because a token had expired."),
 		deleted:         counter("keyquorum_old_keys_deleted_total", "Old keys that this node deleted as the leader because their last token had expired."),
 		expiredSessions: counter("keyquorum_sessions_expired_total", "Sessions that this node ended as the leader because their last token had expired."),
@@ -57,8 +49,6 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	// A series that first appears with the value 1 has no rate, so an alert would miss the first event.
 	m.rounds.WithLabelValues("fresh")
 	m.rounds.WithLabelValues("failed")
-	m.settled.WithLabelValues("applied")
-	m.settled.WithLabelValues("expired")
 	return m
 }
 
@@ -178,12 +168,9 @@ func (m *metrics) round(took time.Duration, err error) {
 	m.rounds.WithLabelValues(outcome).Observe(took.Seconds())
 }
 
-func (m *metrics) settle(took time.Duration, f revocation.Finality) {
-	outcome := "applied"
-	if f.Expired > 0 {
-		outcome = "expired"
-	}
-	m.settled.WithLabelValues(outcome).Observe(took.Seconds())
+func (n *Node) pendingHolders() float64 {
+	_, pending := n.leases.Holders()
+	return float64(pending)
 }
 
 func (n *Node) lastContact() float64 {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/certs"
-	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/refusal"
 	"github.com/keyquorum/keyquorum/internal/seed"
 	"github.com/keyquorum/keyquorum/node/access"
@@ -25,6 +24,7 @@ import (
 	"github.com/keyquorum/keyquorum/node/consensus/raftnet"
 	"github.com/keyquorum/keyquorum/node/divergence"
 	"github.com/keyquorum/keyquorum/node/freshness"
+	"github.com/keyquorum/keyquorum/node/internal/admission"
 	"github.com/keyquorum/keyquorum/node/internal/backups"
 	"github.com/keyquorum/keyquorum/node/internal/recovery"
 	"github.com/keyquorum/keyquorum/node/internal/space"
@@ -53,6 +53,7 @@ type Node struct {
 
 	fsm        *fsm.FSM
 	raft       *consensus.Raft
+	gate       *admission.Gate
 	peers      *peers.Peers
 	clock      *clock.Clock
 	logTime    *logtime.LogTime
@@ -79,8 +80,6 @@ type Node struct {
 	started time.Duration
 	// leading is set while this node leads and its state has all that earlier leaders acknowledged.
 	leading atomic.Bool
-	// term is the latest in which this node led; nil before the first.
-	term atomic.Pointer[term]
 	// draining is set once the node takes no more requests.
 	draining atomic.Bool
 	// halted gets the error that ends the node.
@@ -151,6 +150,7 @@ func (n *Node) startRaft() (err error) {
 
 // build makes what works with Raft. None of it starts anything by itself.
 func (n *Node) build() {
+	n.gate = &admission.Gate{Log: n.raft, State: n.fsm, Disk: n.space, Audit: n.trail, Origin: n.origin()}
 	n.clock = clock.New(clock.Config{
 		Self: n.cfg.ID, Wall: n.cfg.Wall, Mono: n.cfg.Mono, Voters: n.raft.Voters, Measure: n.measureClock, Logger: n.log,
 		Plausible: func(t time.Time) bool { return n.fresh() == nil && n.fsm.View().Time().Sub(t) <= fsm.MaxAhead },
@@ -162,11 +162,11 @@ func (n *Node) build() {
 		HTTP: n.peers.Forwarding, Unsent: peers.Unsent,
 	}
 	n.logTime = logtime.New(logtime.Config{
-		View: n.fsm.View, Clock: n.clock, Leader: leader, Propose: n.propose, Settle: n.settle, Origin: n.origin(), Logger: n.log,
+		View: n.fsm.View, Clock: n.clock, Leader: leader, Propose: n.gate.Propose, Settle: n.revocation.WaitForAll, Origin: n.origin(), Logger: n.log,
 	})
 	ring := &keyring.Keyring{Keyring: n.cfg.Keyring, View: n.fsm.View}
 	n.keyring = &keyring.Service{
-		Keyring: ring, Self: n.cfg.ID, Peers: n.peers, Leader: leader, Propose: n.propose, Reading: n.reading, Round: n.freshness.Round, Logger: n.log,
+		Keyring: ring, Self: n.cfg.ID, Peers: n.peers, Leader: leader, Propose: n.gate.Propose, Reading: n.reading, Round: n.freshness.Round, Logger: n.log,
 	}
 	n.watcher = &keyring.Watcher{Keyring: ring, Provider: n.cfg.KeyringProvider, Interval: n.cfg.KeyringInterval, Save: n.cfg.SaveKeyring, Logger: n.log}
 	n.members = members.NewService(members.ServiceConfig{
@@ -175,7 +175,7 @@ func (n *Node) build() {
 			RPCAddress: n.cfg.RPCAddress, RaftAddress: n.cfg.RaftAddress, Format: n.cfg.MaxFormat,
 		},
 		Raft: n.raft, FSM: n.fsm, Peers: n.peers, Discovery: n.cfg.Discovery, Keyring: ring, Timing: n.cfg.Timing, Leader: leader,
-		Propose: n.propose, Leading: n.leading.Load, Fresh: n.fresh, Unfit: func() error { return cmp.Or(n.unfitToLead(), n.reach.CheckOutbound()) },
+		Propose: n.gate.Propose, Leading: n.leading.Load, Fresh: n.fresh, Unfit: func() error { return cmp.Or(n.unfitToLead(), n.reach.CheckOutbound()) },
 		Logs: n.cfg.Logs, Measure: n.clock.MeasureNow, Mono: n.cfg.Mono, Origin: n.origin(), Logger: n.log,
 	})
 	n.recovery = recovery.New(n.members, n.cfg.Stable, n.cfg.Wall)
@@ -187,9 +187,9 @@ func (n *Node) build() {
 	})
 	n.timing = &timing.Monitor{Timing: n.cfg.Timing, Self: n.cfg.ID, View: n.fsm.View, Voters: n.raft.Voters, RoundTrips: n.clock.RoundTrips, Logger: n.log}
 	tokens := keys.New(keys.Config{
-		Node: n.cfg.Name, Leader: leader, Reading: n.reading, State: n.fsm.State, Freshness: n.freshness, Settler: settler{n}, Keyring: ring,
-		Propose: n.propose, Keep: n.leases.Keep, Now: n.clock.Now, Last: n.logTime.Last, Uncertainty: n.clock.Uncertainty, Logger: n.log, Unconfirmed: n.raft.Unconfirmed,
-		Surplus: func(sessions int) { n.metrics.surplus.Add(float64(sessions)) }, Progress: returns{n},
+		Node: n.cfg.Name, Leader: leader, Reading: n.reading, State: n.fsm.State, Freshness: n.freshness, Settler: revocation.Settler{Revocation: n.revocation}, Keyring: ring,
+		Propose: n.gate.Propose, Keep: n.leases.Keep, Now: n.clock.Now, Last: n.logTime.Last, Uncertainty: n.clock.Uncertainty, Logger: n.log, Unconfirmed: n.raft.Unconfirmed,
+		Surplus: func(sessions int) { n.metrics.surplus.Add(float64(sessions)) }, Progress: rejoinHooks{n},
 		Secrets: ring, Endings: n.fsm, Registry: n.cfg.Registry,
 	})
 	audit := &auditing.Service{
@@ -199,9 +199,9 @@ func (n *Node) build() {
 	n.Services.Keyring, n.Services.Membership = n.keyring, membership{n.members, n.space}
 	n.Services.Cluster = &cluster{n.members, n.logTime, n}
 	n.Services.Upgrade, n.Services.Watches, n.Services.Logins = n.members, tokens, tokens
-	n.Services.Settings = &settings.Service{Leader: leader, View: n.fsm.View, Unfounded: n.members.Unfounded, Propose: n.propose}
+	n.Services.Settings = &settings.Service{Leader: leader, View: n.fsm.View, Unfounded: n.members.Unfounded, Propose: n.gate.Propose}
 	n.access = &access.Service{
-		Leader: leader, State: n.fsm.State, Age: n.freshness.Age, Propose: n.propose, Settle: n.settle,
+		Leader: leader, State: n.fsm.State, Age: n.freshness.Age, Propose: n.gate.Propose, Settle: n.revocation.WaitForAll,
 		Now: n.logTime.Now, Last: n.logTime.Last, Serving: n.serving,
 	}
 	n.Services.Access, n.Services.Inspect = n.access, inspector{tokens, n}
@@ -221,7 +221,7 @@ func (n *Node) buildFreshness() {
 			return res.GetDigest(), err
 		},
 	})
-	service.Restarts = returns{n}
+	service.Restarts = rejoinHooks{n}
 	service.Same = n.divergence.Same
 	n.freshness = freshness.New(freshness.Config{
 		State: n.fsm.State, Wait: n.fsm.Wait, Tick: service.RequestTick, Mono: n.cfg.Mono, Wall: n.cfg.Wall, Observe: n.metrics.round, Logger: n.log,
@@ -235,11 +235,11 @@ func (n *Node) buildFreshness() {
 		},
 		Reading: n.reading, Stable: n.cfg.Stable, Logger: n.log,
 	})
-	service.Settle, service.Holders = n.leases.Settle, n.leases
+	service.Settle, service.Holders = n.leases.Confirm, n.leases
 	n.revocation = revocation.New(revocation.Config{
-		State: n.fsm.State, Mono: n.cfg.Mono, Heard: n.lastHeard, Propose: n.raft.Propose,
+		State: n.fsm.State, Mono: n.cfg.Mono, Heard: n.ticks.LastHeard, Propose: n.raft.Propose,
 		CommitNow: n.ticks.CommitNow, Leading: n.leading.Load, Origin: n.origin(), Logger: n.log,
-		Nodes: service, Goodbyes: n.ticks,
+		Nodes: service, Goodbyes: n.ticks, Registry: n.cfg.Registry,
 	})
 	n.Services.Freshness, n.goodbye = service, service.Goodbye
 }
@@ -315,29 +315,6 @@ func (n *Node) others() []string {
 		}
 	}
 	return ids
-}
-
-// propose puts a command through the log, unless it would leave an audit record that cannot be written. Ticks leave none, so
-// verification goes on. It refuses new tokens earlier, when the disks reach their reserve.
-func (n *Node) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
-	switch cmd.Op.(type) {
-	case fsm.Issue, fsm.Login, fsm.Refresh:
-		if err := n.space.CheckIssue(); err != nil {
-			return fsm.Result{}, err
-		}
-	}
-	if fsm.Audited(cmd.Op) {
-		if err := n.trail.Failing(); err != nil {
-			return fsm.Result{}, err
-		}
-	}
-	// Only a current state may refuse for the format: a restarted or deposed leader can lack the upgrade.
-	if fsm.RequiredFormat(cmd.Op) > n.fsm.View().Format() {
-		if _, err := n.raft.Propose(ctx, fsm.Command{Origin: n.origin(), Op: fsm.Tick{}}); err != nil {
-			return fsm.Result{}, fmt.Errorf("%w that can confirm the cluster's format", fault.ErrNoLeader)
-		}
-	}
-	return n.raft.Propose(ctx, cmd)
 }
 
 // addresses finds members' Raft addresses: where a member itself says that it is now, by discovery; else in its

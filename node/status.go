@@ -14,6 +14,9 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
+// maxListedHolders limits the lease holders in a status response.
+const maxListedHolders = 100
+
 // cluster implements keyquorumv1connect.ClusterServiceHandler.
 type cluster struct {
 	*members.Service
@@ -64,7 +67,8 @@ func (c *cluster) Status(context.Context, *v1.StatusRequest) (*v1.StatusResponse
 	if err := n.writable(); err != nil {
 		res.WritesRefusedBecause = err.Error()
 	}
-	res.LeaseHolders, res.LeaseHoldersTotal = n.leaseHolders()
+	holders, _ := n.leases.Holders()
+	res.LeaseHolders, res.LeaseHoldersTotal = holders[:min(len(holders), maxListedHolders)], uint32(len(holders))
 	res.Warnings = n.warnings()
 	return res, nil
 }

@@ -27,7 +27,7 @@ type Service struct {
 	Age func(*fsm.State) (time.Duration, bool)
 	// Propose commits a command.
 	Propose func(context.Context, fsm.Command) (fsm.Result, error)
-	// Settle waits until all nodes have applied a change, or are too old to accept API tokens.
+	// Settle waits until all nodes have applied a change, or are too old to accept API tokens: revocation's WaitForAll.
 	Settle func(context.Context, fsm.Result) (applied, expired int, err error)
 	// Now returns the cluster's time, or why it is not known.
 	Now func() (time.Time, error)

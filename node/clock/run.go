@@ -78,7 +78,7 @@ func (r *rounds) begin(ctx context.Context) {
 		r.asking[id] = true
 		r.wg.Go(func() { r.measure(ctx, id) })
 	}
-	r.settle()
+	r.publish()
 }
 
 // setVoters sets the voters for a new round, and forgets all others.
@@ -135,7 +135,7 @@ func (r *rounds) handle(a answer) {
 			r.carriedBy[a.voter] = a.carried.Add(-a.sample.Mono)
 		}
 	}
-	r.settle()
+	r.publish()
 }
 
 // hold keeps the better one of a new sample and the sample held so far.
@@ -153,9 +153,9 @@ func (r *rounds) hold(fresh Sample) {
 	r.samples[fresh.Voter] = held
 }
 
-// settle publishes the result of the samples. While a new voter has not answered, the last result stays, so that a growing
+// publish stores the result of the samples for readers. While a new voter has not answered, the last result stays, so that a growing
 // cluster does not lose the time for one round trip.
-func (r *rounds) settle() {
+func (r *rounds) publish() {
 	now := r.cfg.Mono()
 	samples := r.young(now)
 	bases := make(map[string]time.Time, len(samples))

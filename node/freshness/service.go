@@ -25,8 +25,7 @@ type Service struct {
 	Peers *peers.Peers
 	// Leader returns the id of the node that leads; empty if none is known.
 	Leader func() string
-	// Settle waits until no caller uses a verdict that an entry through the position has ended, and returns the position for which that
-	// holds.
+	// Settle answers requests that ask for no report: leases.Book.Confirm.
 	Settle func(ctx context.Context, position uint64) uint64
 	// Holders answers requests that ask for a report; nil to use Settle for those too.
 	Holders Holders
@@ -63,7 +62,8 @@ func (s *Service) Tick(ctx context.Context, req *peerv1.TickRequest) (*peerv1.Ti
 // maxApplied is how long a request for a position waits for it. The asker asks again.
 const maxApplied = time.Second
 
-// Applied implements peerv1connect.FreshnessServiceHandler. If the position does not come in time, the answer has an earlier one.
+// Applied implements peerv1connect.FreshnessServiceHandler. It is a member's side of the wait in package revocation, and
+// also compares digests. If this node or its lease holders do not reach the position in time, it returns an earlier one.
 func (s *Service) Applied(ctx context.Context, req *peerv1.AppliedRequest) (*peerv1.AppliedResponse, error) {
 	bounded, cancel := context.WithTimeout(ctx, maxApplied)
 	defer cancel()

@@ -5,8 +5,7 @@ import "time"
 // Restarts spares a node that crashed long ago the wait for the leases of its earlier run. They ended with that run's
 // freshness, and the leader knows when that run last asked for a tick.
 type Restarts interface {
-	// LastHeard returns when a member last asked this node for a tick, or when this node began to lead, if that is
-	// later, by TicksConfig.Mono. It returns false if this node has not led in the current term.
+	// LastHeard is Ticks.LastHeard.
 	LastHeard(member string) (at time.Duration, ok bool)
 	// LimitEarlierRun is told that the leases of this node's earlier runs end within left, which can be negative.
 	LimitEarlierRun(left time.Duration)

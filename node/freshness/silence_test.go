@@ -9,15 +9,14 @@ import (
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 )
 
-type heardBy struct{ *leader }
+type restarts struct{ *freshness.Ticks }
 
-func (h heardBy) LastHeard(member string) (time.Duration, bool) { return h.Heard(member) }
-func (heardBy) LimitEarlierRun(time.Duration)                   {}
+func (restarts) LimitEarlierRun(time.Duration) {}
 
 func TestASilenceIsReportedOnlyInItsTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLeader(t, "a")
-		service := &freshness.Service{FSM: l.fsm, Ticks: l.Ticks, Restarts: heardBy{l}}
+		service := &freshness.Service{FSM: l.fsm, Ticks: l.Ticks, Restarts: restarts{l.Ticks}}
 		expect := func(when string, want time.Duration) {
 			t.Helper()
 			res, err := service.Tick(t.Context(), &peerv1.TickRequest{NodeId: "a"})
@@ -26,10 +25,17 @@ func TestASilenceIsReportedOnlyInItsTerm(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		expect("the last request is unknown", 0)
+		expect("this node has not led", 0)
+		time.Sleep(time.Minute)
+		l.BeginTerm(l.term.Load())
+		time.Sleep(time.Second)
+		expect("a second after the election", time.Second)
 		time.Sleep(time.Minute)
 		expect("a minute after the last tick", time.Minute+hold)
 		time.AfterFunc(hold/2, func() { l.term.Add(1) })
 		expect("the term changes before the tick", 0)
+		l.BeginTerm(l.term.Load() - 1)
+		time.Sleep(time.Minute)
+		expect("this node has led only in an earlier term", 0)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
@@ -35,12 +36,20 @@ type Ticks struct {
 	cfg    TicksConfig
 	wanted chan struct{}
 	hurry  chan struct{}
+	// led is the latest term in which this node led; nil before the first.
+	led atomic.Pointer[leadership]
 
 	mu   sync.Mutex
 	next *tick // not proposed yet; nil while nobody asks
 	// heard has the latest question of each member.
 	heard map[string]*question
 	ended bool
+}
+
+// leadership is a term in which this node led, and the time when it had applied all that earlier leaders committed.
+type leadership struct {
+	term  uint64
+	since time.Duration // by Mono
 }
 
 // question is a member's request for a tick.
@@ -115,6 +124,25 @@ func (t *Ticks) Heard(member string) (at time.Duration, ok bool) {
 		return 0, false
 	}
 	return q.at, true
+}
+
+// BeginTerm records that this node leads in the term, and has applied all that earlier leaders committed. It does
+// nothing if the term is already over.
+func (t *Ticks) BeginTerm(term uint64) {
+	if t.cfg.Term() == term {
+		t.led.Store(&leadership{term: term, since: t.cfg.Mono()})
+	}
+}
+
+// LastHeard returns the latest time, by Mono, at which a member can have asked any leader for a tick. That is its last
+// request to this node, or BeginTerm if that is later. It returns false if this node has not led in the current term.
+func (t *Ticks) LastHeard(member string) (at time.Duration, ok bool) {
+	led := t.led.Load()
+	if led == nil || t.cfg.Term() != led.term {
+		return 0, false
+	}
+	heard, _ := t.Heard(member)
+	return max(heard, led.since), true
 }
 
 // Goodbye notes that a member has ended. It fails if the member's latest question was not answered with the tick at the position: the

@@ -312,7 +312,7 @@ func TestARevocationReturnsOnceItHoldsEverywhere(t *testing.T) {
 		r := newRig(t, nil)
 		r.issue(t, &v1.IssueRequest{User: "ada"})
 		token := r.issue(t, &v1.IssueRequest{User: "ada", Session: "phone"}).GetToken()
-		r.settle = func(context.Context) error { time.Sleep(time.Second); return nil }
+		r.wait = func(context.Context) error { time.Sleep(time.Second); return nil }
 		for i, c := range []struct {
 			req   *v1.RevokeRequest
 			ended uint32
@@ -324,18 +324,29 @@ func TestARevocationReturnsOnceItHoldsEverywhere(t *testing.T) {
 		} {
 			start := time.Now()
 			res, err := r.Revoke(t.Context(), c.req)
-			if err != nil || res.GetSessions() != c.ended || time.Since(start) != time.Second || len(r.settled) != i+1 || r.settled[i] != r.index {
-				t.Errorf("%d: %v, %v after %v, waited for %v at %d", i, res, err, time.Since(start), r.settled, r.index)
+			if err != nil || res.GetSessions() != c.ended || time.Since(start) != time.Second || len(r.waits) != i+1 || r.waits[i] != (wait{r.index, "ada"}) {
+				t.Errorf("%d: %v, %v after %v, waited for %v at %d", i, res, err, time.Since(start), r.waits, r.index)
 			}
 			if f := res.GetFinality(); f.GetAppliedNodes() != 3 || f.GetExpiredNodes() != 1 || f.GetTook().AsDuration() != time.Second {
 				t.Errorf("finality %v", f)
 			}
 		}
-		r.settle = func(context.Context) error { return fault.ErrOutcomeUnknown }
+		r.wait = func(context.Context) error { return fault.ErrOutcomeUnknown }
 		if _, err := r.Revoke(t.Context(), &v1.RevokeRequest{User: "ada"}); !errors.Is(err, fault.ErrOutcomeUnknown) {
 			t.Errorf("a wait that was cut short: %v", err)
 		}
 	})
+}
+
+func TestTheDeprecatedSettleFieldStillWorks(t *testing.T) {
+	r := newRig(t, func(c *keys.Config) {
+		c.Settler, c.Endings = nil, nil
+		c.Settle = func(context.Context, fsm.Result) (applied, expired int, err error) { return 4, 2, nil }
+	})
+	res, err := r.Revoke(t.Context(), &v1.RevokeRequest{User: "ada"})
+	if f := res.GetFinality(); err != nil || f.GetAppliedNodes() != 4 || f.GetExpiredNodes() != 2 {
+		t.Errorf("%v, %v", res, err)
+	}
 }
 
 // All clocks were two hours ahead for a moment, and are right again: the log's time is still ahead, and will be set back.

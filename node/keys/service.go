@@ -36,7 +36,7 @@ type Freshness interface {
 	Round(ctx context.Context, urgent bool) error
 }
 
-// Settler waits until a revocation is final.
+// Settler waits until a revocation is final. revocation.Settler is one.
 type Settler interface {
 	// Settle waits until nobody accepts a key of the user that ended up to res. The empty user stands for all users.
 	Settle(ctx context.Context, res fsm.Result, user string) (*v1.Finality, error)
@@ -63,15 +63,17 @@ type Config struct {
 	Freshness Freshness
 	// Progress explains a stale state in errors; it may be nil.
 	Progress Progress
+	// Settler waits until a logout is final.
+	Settler Settler
 	// Settle waits until all nodes have applied a Revoke, or are too old to verify. It returns how many nodes have
 	// applied it, and how many have not. It is used only if Settler is nil.
-	Settle func(context.Context, fsm.Result) (applied, expired int, err error)
-	// Settler replaces Settle, and waits only for what concerns the user; optional.
-	Settler Settler
+	//
+	// Deprecated: Set Settler, which is told the user, and so need not wait for the lease holders of other users.
+	Settle  func(context.Context, fsm.Result) (applied, expired int, err error)
 	Keyring Keyring
 	// Secrets is needed only for sessions that can refresh.
 	Secrets Secrets
-	// Endings spares most refresh tokens of ended sessions the Settler; optional.
+	// Endings lets most refresh tokens of ended sessions be refused without waiting for the Settler; optional.
 	Endings Endings
 	// Keep notes that a caller can keep its verdict on a key, by a state at the position. It returns false if the caller must not:
 	// leases.Book.Keep.

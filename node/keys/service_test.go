@@ -44,9 +44,14 @@ type rig struct {
 	rounds   []bool // those that were waited for: whether they were urgent
 	// round is what one comes to; nil for that it brings nothing.
 	round func(ctx context.Context) error
-	// settled are the positions that were waited for; settle is what that comes to.
-	settled []uint64
-	settle  func(ctx context.Context) error
+	// waits are the calls of Settle, and wait is what each does; nil to return at once.
+	waits []wait
+	wait  func(ctx context.Context) error
+}
+
+type wait struct {
+	position uint64
+	user     string
 }
 
 func (r *rig) Age(*fsm.State) (time.Duration, bool) { return r.age, !r.unproved }
@@ -61,12 +66,14 @@ func (r *rig) Round(ctx context.Context, urgent bool) error {
 	return r.round(ctx)
 }
 
-func (r *rig) wait(ctx context.Context, res fsm.Result) (applied, expired int, err error) {
-	r.settled = append(r.settled, res.Position)
-	if r.settle != nil {
-		err = r.settle(ctx)
+func (r *rig) Settle(ctx context.Context, res fsm.Result, user string) (*v1.Finality, error) {
+	r.waits = append(r.waits, wait{res.Position, user})
+	if r.wait != nil {
+		if err := r.wait(ctx); err != nil {
+			return nil, err
+		}
 	}
-	return 3, 1, err
+	return &v1.Finality{AppliedNodes: 3, ExpiredNodes: 1}, nil
 }
 
 func newRig(t testing.TB, change func(*keys.Config)) *rig {
@@ -77,7 +84,7 @@ func newRig(t testing.TB, change func(*keys.Config)) *rig {
 	r := &rig{fsm: fsm.New(fsm.Config{OnHalt: func(err error) { t.Error(err) }})}
 	now := func() (time.Time, bool) { return time.Now(), !r.never }
 	cfg := keys.Config{
-		Node: "n1", State: r.fsm.State, Freshness: r, Settle: r.wait, Keyring: keyring, Propose: r.propose,
+		Node: "n1", State: r.fsm.State, Freshness: r, Settler: r, Endings: r.fsm, Keyring: keyring, Propose: r.propose,
 		Now: now, Last: now, Reading: func() error { return nil }, Uncertainty: func() time.Duration { return 0 },
 		Keep:        func(context.Context, []byte, fsm.KeyID, uint64) bool { return true },
 		Unconfirmed: func(uint64) ([]byte, func(context.Context) error) { return nil, nil },
@@ -436,8 +443,8 @@ func TestRevokeEverybody(t *testing.T) {
 		ada := r.issue(t, &v1.IssueRequest{User: "ada"}).GetToken()
 		r.issue(t, &v1.IssueRequest{User: "bob", Session: "phone"})
 		res := must(r.RevokeEverybody(t.Context(), &v1.RevokeEverybodyRequest{}))
-		if res.GetSessions() != 2 || len(r.settled) != 1 || r.verify(t, ada).GetReason() != v1.VerifyResponse_KEY_NOT_FOUND {
-			t.Errorf("%v, waited %d times", res, len(r.settled))
+		if res.GetSessions() != 2 || len(r.waits) != 1 || r.verify(t, ada).GetReason() != v1.VerifyResponse_KEY_NOT_FOUND {
+			t.Errorf("%v, waited %d times", res, len(r.waits))
 		}
 	})
 }

@@ -52,7 +52,7 @@ func TestACrashingPodCostsItsSiblingsNoLease(t *testing.T) {
 			time.Sleep(4 * time.Second)
 			p.kill()
 			_, revoke := n.session()
-			n.settled(revoke(), bound)
+			n.confirmed(revoke(), bound)
 			if leased := p.granted.Load() > 0; leased != (crash < 3) {
 				t.Errorf("after %d crashes, the pod got leases: %t", crash, leased)
 			}
@@ -93,7 +93,7 @@ func TestAReportOmitsNoUserHoweverManyArePending(t *testing.T) {
 			user := fmt.Sprint("user-", n.index)
 			_, revoke := n.session()
 			ended[user] = revoke()
-			n.settled(n.index, 0)
+			n.confirmed(n.index, 0)
 		}
 		_, through, pending := n.Report(t.Context(), n.index)
 		if through != n.index || len(pending) >= len(ended) {
@@ -127,7 +127,7 @@ func TestALongLeaseDelaysUnrelatedLogoutsOnlyAfterATimeJump(t *testing.T) {
 		for _, n.ahead = range []time.Duration{0, held} {
 			_, revoke := n.session()
 			position := revoke()
-			if waits := n.settled(position, 0) < position; waits != (n.ahead > 0) {
+			if waits := n.confirmed(position, 0) < position; waits != (n.ahead > 0) {
 				t.Errorf("with the log's time ahead by %v, the logout waits: %t", n.ahead, waits)
 			}
 		}

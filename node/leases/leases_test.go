@@ -96,11 +96,11 @@ func (n *node) session() (key string, revoke func() uint64) {
 	return res.Key.ID.String(), func() uint64 { return n.apply(fsm.Revoke{User: user}).Position }
 }
 
-// settled returns through which position no caller uses an ended key after some time.
-func (n *node) settled(position uint64, within time.Duration) uint64 {
+// confirmed returns through which position no caller uses an ended key after some time.
+func (n *node) confirmed(position uint64, within time.Duration) uint64 {
 	ctx, cancel := context.WithTimeout(n.t.Context(), within)
 	defer cancel()
-	return n.Settle(ctx, position)
+	return n.Confirm(ctx, position)
 }
 
 // caller is a program that keeps verdicts.
@@ -143,7 +143,7 @@ func TestARevocationWaitsUntilCallersAcknowledgeIt(t *testing.T) {
 		go func() { answers <- c.ask() }()
 		synctest.Wait() // until the node holds the question
 		position := revoke()
-		if done := n.settled(position, time.Millisecond); done >= position {
+		if done := n.confirmed(position, time.Millisecond); done >= position {
 			t.Errorf("%d is over, and no caller has heard of it", position)
 		}
 		res := <-answers
@@ -151,12 +151,12 @@ func TestARevocationWaitsUntilCallersAcknowledgeIt(t *testing.T) {
 			t.Fatalf("the answer after a revocation is %v", res)
 		}
 		next := revokeNext()
-		if done := n.settled(next, time.Second); done >= position {
+		if done := n.confirmed(next, time.Second); done >= position {
 			t.Errorf("%d is over before the caller has acknowledged it", position)
 		}
 		c.acknowledge(res)
 		go func() { answers <- c.ask() }()
-		if done := n.settled(position, time.Second); done != position {
+		if done := n.confirmed(position, time.Second); done != position {
 			t.Errorf("the caller has acknowledged %d of %d, and %d is over", position, next, done)
 		}
 		<-answers
@@ -179,7 +179,7 @@ func TestOnlyCallersWithAVerdictAreAsked(t *testing.T) {
 		if !keep(known, n.index) {
 			t.Fatal("a caller with a lease cannot keep a verdict")
 		}
-		if position := revokeOther(); n.settled(position, time.Millisecond) >= position {
+		if position := revokeOther(); n.confirmed(position, time.Millisecond) >= position {
 			t.Error("a revocation does not wait for a caller that can have any verdict")
 		}
 		c.acknowledge(c.ask())
@@ -188,11 +188,11 @@ func TestOnlyCallersWithAVerdictAreAsked(t *testing.T) {
 		go func() { answers <- c.ask() }()
 		synctest.Wait()
 		_, revokeOther = n.session()
-		if position := revokeOther(); n.settled(position, time.Millisecond) < position {
+		if position := revokeOther(); n.confirmed(position, time.Millisecond) < position {
 			t.Error("a revocation waits for a caller that has no verdict on the key")
 		}
 		before := n.index
-		if position := revokeKnown(); n.settled(position, time.Second) >= position || !slices.Contains((<-answers).GetEndedKeyIds(), known) {
+		if position := revokeKnown(); n.confirmed(position, time.Second) >= position || !slices.Contains((<-answers).GetEndedKeyIds(), known) {
 			t.Error("a caller with a verdict on the key does not hear of its end")
 		}
 		if keep(known, before) {
@@ -220,7 +220,7 @@ func TestALeaseEndsBeforeTheNodeStopsWaiting(t *testing.T) {
 				t.Errorf("after an answer that was held for %v, the state is %v old, and there is a lease for %v more", held, n.age, lease-held)
 			}
 			_, revoke := n.session()
-			for position := revoke(); n.settled(position, bound) < position; {
+			for position := revoke(); n.confirmed(position, bound) < position; {
 			}
 			if waited := time.Since(asked); lease*10/9 >= waited*10/11 {
 				t.Errorf("the state was %v old: the node waited for %v, and the lease was %v long", n.age, waited, lease)
@@ -266,7 +266,7 @@ func TestNobodyWaitsForACallerThatHasSaidGoodbye(t *testing.T) {
 			t.Errorf("after the goodbye, the answer is %v, %v", res, err)
 		}
 		_, revoke := n.session()
-		if position := revoke(); n.settled(position, time.Millisecond) < position {
+		if position := revoke(); n.confirmed(position, time.Millisecond) < position {
 			t.Error("a revocation waits for a caller that has said goodbye")
 		}
 	})
@@ -282,7 +282,7 @@ func TestLeasesCostANodeLittle(t *testing.T) {
 			for range 100 {
 				time.Sleep(10 * time.Millisecond)
 				_, revoke := n.session()
-				n.settled(revoke(), time.Nanosecond)
+				n.confirmed(revoke(), time.Nanosecond)
 			}
 		}()
 		for end := time.Now().Add(time.Second); time.Now().Before(end); answers++ {
@@ -314,7 +314,7 @@ func TestLeasesOfAnEarlierRunAreWaitedFor(t *testing.T) {
 			}
 			n.start()
 			_, revoke := n.session()
-			if position := revoke(); n.settled(position, time.Second) >= position {
+			if position := revoke(); n.confirmed(position, time.Second) >= position {
 				t.Errorf("orderly end: %t; a revocation does not wait for the leases", orderly)
 			}
 			time.Sleep(bound)

@@ -44,7 +44,7 @@ type Config struct {
 	Leader *rpc.Leader
 	// Propose commits a command.
 	Propose func(context.Context, fsm.Command) (fsm.Result, error)
-	// Settle waits until all nodes have applied a command, or are too old to verify.
+	// Settle waits until all nodes have applied a command, or are too old to verify: revocation's WaitForAll.
 	Settle func(context.Context, fsm.Result) (applied, expired int, err error)
 	// Origin is recorded with what the leader does by itself.
 	Origin fsm.Origin

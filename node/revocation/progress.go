@@ -25,30 +25,10 @@ type Goodbyes interface {
 	Ended(member string) bool
 }
 
-// appliedFunc adapts Config.Applied.
-type appliedFunc func(ctx context.Context, member fsm.Member, position uint64) (uint64, error)
-
-func (f appliedFunc) RequestApplied(
-	ctx context.Context, m fsm.Member, req *peerv1.AppliedRequest,
-) (*peerv1.AppliedResponse, error) {
-	position, err := f(ctx, m, req.GetPosition())
-	return &peerv1.AppliedResponse{Position: position}, err
-}
-
-// wait is one revocation's wait for one member.
-type wait struct {
-	member   fsm.Member
-	position uint64
-	user     string // empty for all users
-
-	confirmed bool
-	took      time.Duration
-	holders   []string // the overdue lease holders that it has waited for
-}
-
 // progress is how far one member and its lease holders are known to be. All revocations share one request at a time.
 //
-// What a member has confirmed also counts after it restarts or goes back: it is not fresh then until it has caught up.
+// A confirmation stays valid if the member restarts or is restored to an older state: it is then not fresh until it
+// has caught up.
 type progress struct {
 	nodes    Nodes
 	goodbyes Goodbyes
@@ -64,10 +44,21 @@ type progress struct {
 	changed  chan struct{} // closed when a request has ended
 }
 
+func (r *Revocation) progressOf(id string) *progress {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p := r.members[id]
+	if p == nil {
+		p = &progress{nodes: r.cfg.Nodes, goodbyes: r.cfg.Goodbyes, changed: make(chan struct{})}
+		r.members[id] = p
+	}
+	return p
+}
+
 // await waits until the member has confirmed the revocation; it returns false if ctx ends first.
 func (p *progress) await(ctx context.Context, w *wait) bool {
 	for first := true; ctx.Err() == nil; first = false {
-		reached, turn, changed := p.look(w)
+		reached, turn, changed := p.takeTurn(w)
 		if first {
 			w.holders = nil // they are from an earlier report, which can be of any age
 		}
@@ -93,8 +84,8 @@ func (p *progress) reached(w *wait) bool {
 	return p.confirms(w)
 }
 
-// look reports whether the revocation is confirmed, and if not, whether the caller has to ask.
-func (p *progress) look(w *wait) (reached, turn bool, changed <-chan struct{}) {
+// takeTurn reports whether the revocation is confirmed, and if not, whether it is the caller's turn to send a request.
+func (p *progress) takeTurn(w *wait) (reached, turn bool, changed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.confirms(w) {

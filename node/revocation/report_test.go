@@ -42,7 +42,7 @@ func TestWhichReportsEndAWait(t *testing.T) {
 			}
 			r.cfg.Nodes = stuck{res}
 			r.restart()
-			if o, err := r.SettleUser(t.Context(), r.revoke(), c.user); err != nil || (o.Applied > 0) != c.ends {
+			if o, err := r.Wait(t.Context(), r.revoke(), c.user); err != nil || (o.Applied > 0) != c.ends {
 				t.Errorf("%s: %+v, %v", name, o, err)
 			}
 		})
@@ -60,12 +60,12 @@ func TestASilentNodeIsNamedWhateverItReportedBefore(t *testing.T) {
 		}}
 		r.cfg.Nodes = nodes
 		r.restart()
-		if o, err := r.SettleUser(t.Context(), entry, "bob"); err != nil || o.WaitedFor() != "" {
+		if o, err := r.Wait(t.Context(), entry, "bob"); err != nil || o.WaitedFor() != "" {
 			t.Fatalf("an unrelated logout: %+v, %v", o, err)
 		}
 		time.Sleep(time.Minute)
 		nodes.res = nil
-		o, err := r.SettleUser(t.Context(), r.revoke(), "ada")
+		o, err := r.Wait(t.Context(), r.revoke(), "ada")
 		if err != nil || len(o.SlowNodes) == 0 || len(o.SlowHolders) > 0 {
 			t.Errorf("a minute later, the logout waited for %q: %v", o.WaitedFor(), err)
 		}

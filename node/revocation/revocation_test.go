@@ -95,7 +95,7 @@ func TestExactlyTheWindowIsNotEnough(t *testing.T) {
 			time.Sleep(window + 10*time.Millisecond)
 			r.set(func() { r.atMost = 0 })
 		}()
-		if _, err := r.settle(t.Context()); err != nil {
+		if _, err := r.logout(t.Context()); err != nil {
 			t.Error(err)
 		}
 		if took = time.Since(r.start); took < window+10*time.Millisecond {
@@ -188,7 +188,7 @@ func TestManyRevocationsAskAMemberOneQuestionAtATime(t *testing.T) {
 		var all sync.WaitGroup
 		for range 100 {
 			all.Go(func() {
-				if f, err := r.settle(t.Context()); err != nil || f != (revocation.Finality{Applied: 3}) {
+				if f, err := r.logout(t.Context()); err != nil || f != (revocation.Finality{Applied: 3}) {
 					t.Errorf("%+v, %v", f, err)
 				}
 			})
@@ -216,7 +216,7 @@ func TestAMemberThatFailsIsAskedAgainAtALimitedRate(t *testing.T) {
 		var all sync.WaitGroup
 		for range 100 {
 			all.Go(func() {
-				if f, err := r.settle(t.Context()); err != nil || f != (revocation.Finality{Applied: 3}) {
+				if f, err := r.logout(t.Context()); err != nil || f != (revocation.Finality{Applied: 3}) {
 					t.Errorf("%+v, %v", f, err)
 				}
 			})
@@ -247,7 +247,7 @@ func TestACallerWhoseDeadlinePassesGetsAnUnknownOutcome(t *testing.T) {
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				_, err := r.settle(ctx)
+				_, err := r.logout(ctx)
 				if !errors.Is(err, fault.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) || time.Since(r.start) != time.Second {
 					t.Errorf("%v after %v", err, time.Since(r.start))
 				}
@@ -264,13 +264,13 @@ func TestAnotherCallerAsksIfTheFirstIsCancelled(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var all sync.WaitGroup
 		all.Go(func() {
-			if _, err := r.settle(ctx); !errors.Is(err, fault.ErrOutcomeUnknown) {
+			if _, err := r.logout(ctx); !errors.Is(err, fault.ErrOutcomeUnknown) {
 				t.Errorf("the first: %v", err)
 			}
 		})
 		synctest.Wait()
 		all.Go(func() {
-			if f, err := r.settle(t.Context()); err != nil || f.Applied != 3 {
+			if f, err := r.logout(t.Context()); err != nil || f.Applied != 3 {
 				t.Errorf("the second: %+v, %v", f, err)
 			}
 		})
@@ -291,12 +291,45 @@ func TestAMemberThatHasAppliedALaterEntryIsNotAsked(t *testing.T) {
 		r := newRig(t)
 		earlier, later := r.revoke(), r.revoke()
 		for _, res := range []fsm.Result{later, earlier} {
-			if f, err := r.Settle(t.Context(), res); err != nil || f.Applied != 3 {
+			if f, err := r.Wait(t.Context(), res, ""); err != nil || f.Applied != 3 {
 				t.Errorf("%+v, %v", f, err)
 			}
 		}
 		if asked := []int{r.peers["b"].asked, r.peers["c"].asked}; !slices.Equal(asked, []int{1, 1}) {
 			t.Errorf("asked %v times", asked)
+		}
+	})
+}
+
+func TestAMemberThatSaidGoodbyeIsNotAsked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		c := r.peers["c"]
+		c.silent, c.saidGoodbye = true, true
+		r.lasts(t, atOnce, revocation.Finality{Applied: 3})
+		if c.asked != 0 {
+			t.Errorf("it was asked %d times", c.asked)
+		}
+	})
+}
+
+func TestTheDeprecatedNamesStillWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.cfg.Nodes, r.cfg.Goodbyes = nil, nil
+		r.cfg.Applied = func(_ context.Context, m fsm.Member, position uint64) (uint64, error) {
+			if m.ID == "c" {
+				return 0, errUnreachable
+			}
+			return position, nil
+		}
+		r.restart()
+		want := revocation.Finality{Applied: 2, Expired: 1}
+		if got, err := r.Settle(t.Context(), r.revoke()); err != nil || got != want {
+			t.Errorf("Settle: %+v, %v", got, err)
+		}
+		if got, err := r.SettleUser(t.Context(), r.revoke(), "ada"); err != nil || got.Finality != want {
+			t.Errorf("SettleUser: %+v, %v", got, err)
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/node/revocation"
+	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 )
 
 const (
@@ -29,6 +30,8 @@ type peer struct {
 	silent  bool
 	heard   chan struct{}
 	failing bool
+
+	saidGoodbye bool
 
 	asked, inFlight, most int
 }
@@ -63,7 +66,7 @@ func newRig(t testing.TB) *rig {
 		r.peers[id] = &peer{heard: make(chan struct{})}
 	}
 	r.cfg = revocation.Config{
-		State: r.fsm.State, Mono: r.mono, Applied: r.applied, Heard: r.lastHeard, Propose: r.propose, CommitNow: r.commitNow,
+		State: r.fsm.State, Mono: r.mono, Nodes: r, Goodbyes: r, Heard: r.lastHeard, Propose: r.propose, CommitNow: r.commitNow,
 		Leading: func() bool { r.mu.Lock(); defer r.mu.Unlock(); return r.leading },
 	}
 	r.Revocation = revocation.New(r.cfg)
@@ -114,8 +117,9 @@ func (r *rig) restore(before *fsm.View) {
 // revoke ends the sessions of a user who has none. The command is refused, but its result must hold on all nodes like any other.
 func (r *rig) revoke() fsm.Result { return r.append(fsm.Revoke{User: "ada"}) }
 
-func (r *rig) settle(ctx context.Context) (revocation.Finality, error) {
-	return r.Settle(ctx, r.revoke())
+func (r *rig) logout(ctx context.Context) (revocation.Finality, error) {
+	o, err := r.Wait(ctx, r.revoke(), "ada")
+	return o.Finality, err
 }
 
 func (r *rig) propose(_ context.Context, cmd fsm.Command) (fsm.Result, error) {
@@ -143,8 +147,8 @@ func (r *rig) mono() time.Duration {
 	return now
 }
 
-// applied returns the peer's answer.
-func (r *rig) applied(ctx context.Context, member fsm.Member, position uint64) (uint64, error) {
+// RequestApplied returns the peer's answer.
+func (r *rig) RequestApplied(ctx context.Context, member fsm.Member, req *peerv1.AppliedRequest) (*peerv1.AppliedResponse, error) {
 	r.mu.Lock()
 	p := r.peers[member.ID]
 	p.asked++
@@ -155,16 +159,18 @@ func (r *rig) applied(ctx context.Context, member fsm.Member, position uint64) (
 	defer r.set(func() { p.inFlight-- })
 	switch {
 	case failing:
-		return 0, errUnreachable
+		return nil, errUnreachable
 	case silent:
 		select {
 		case <-p.heard:
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			return nil, ctx.Err()
 		}
 	}
-	return max(position, r.fsm.View().Position()), nil
+	return &peerv1.AppliedResponse{Position: max(req.GetPosition(), r.fsm.View().Position())}, nil
 }
+
+func (r *rig) Ended(member string) bool { return r.peers[member].saidGoodbye }
 
 func (r *rig) lastHeard(member string) (time.Duration, bool) {
 	r.mu.Lock()
@@ -190,7 +196,7 @@ func (r *rig) forgotten() []time.Duration {
 func (r *rig) lasts(t *testing.T, least time.Duration, want revocation.Finality) {
 	t.Helper()
 	begun := r.mono()
-	got, err := r.settle(t.Context())
+	got, err := r.logout(t.Context())
 	took := r.mono() - begun
 	if err != nil || got != want || took <= least || took > least+least/10+time.Millisecond {
 		t.Errorf("got %+v, %v after %v; want %+v after more than %v", got, err, took, want, least)

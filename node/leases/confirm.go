@@ -21,9 +21,9 @@ const (
 	overdue  = maxStep
 )
 
-// Settle waits until no holder accepts a key that ended through the position, which this node must have applied. It
+// Confirm waits until no holder accepts a key that ended through the position, which this node must have applied. It
 // returns the position for which that is true. If ctx ends first, that is a lower one.
-func (b *Book) Settle(ctx context.Context, position uint64) uint64 {
+func (b *Book) Confirm(ctx context.Context, position uint64) uint64 {
 	b.scan(position)
 	for {
 		done, next, acknowledged := b.check()
@@ -39,6 +39,11 @@ func (b *Book) Settle(ctx context.Context, position uint64) uint64 {
 		}
 	}
 }
+
+// Settle is Confirm.
+//
+// Deprecated: Use Confirm.
+func (b *Book) Settle(ctx context.Context, position uint64) uint64 { return b.Confirm(ctx, position) }
 
 // check demotes late holders. It returns the position through which no holder accepts an ended key, the time until the
 // next check, and a channel that is closed at the next acknowledgement.
@@ -70,12 +75,12 @@ func (b *Book) check() (done uint64, next time.Duration, acknowledged <-chan str
 // complete returns the position through which the log is both applied and scanned. The lock is held.
 func (b *Book) complete() uint64 { return min(b.cfg.State().View().Position(), b.scanned) }
 
-// Report is Settle with a short wait. If done is below the position, pending has every user with a key that ended
+// Report is Confirm with a short wait. If done is below the position, pending has every user with a key that ended
 // through the position through, and that a holder may still accept. The empty user stands for all users.
 func (b *Book) Report(ctx context.Context, position uint64) (done, through uint64, pending []*peerv1.PendingUser) {
 	ctx, cancel := context.WithTimeout(ctx, reportAfter)
 	defer cancel()
-	if done = b.Settle(ctx, position); done >= position {
+	if done = b.Confirm(ctx, position); done >= position {
 		return done, 0, nil
 	}
 	b.scan(b.cfg.State().View().Position()) // later revocations share the response
