@@ -281,6 +281,10 @@ linters:
       # The methods of fmt, encoding and slog mean what their interfaces say.
       - linters: [revive]
         text: exported method \w+\.(GoString|Format|LogValue|MarshalText|MarshalJSON|MarshalBinary|GobEncode) should have comment
+      # So do the methods of cli.Command, cli.Checker and kong.HelpProvider.
+      - linters: [revive]
+        path: ^cmd/
+        text: exported method \w+\.(Run|Check|Help) should have comment
       # The client's kinds of error are its own sentinels, kept apart from what they wrap: they are compared as values.
       - linters: [errorlint]
         path: ^(internal/rpcclient|cmd)/

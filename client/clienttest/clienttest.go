@@ -19,6 +19,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server/memnode"
 )
 
 // timeout is far longer than anything that the cluster does.
@@ -29,7 +30,7 @@ type Cluster struct {
 	t       testing.TB
 	keyring *seal.Keyring
 	members []*member
-	clock   *clock
+	clock   *memnode.Clock
 }
 
 // New starts a cluster of one node. The test's cleanup stops it.
@@ -55,19 +56,19 @@ func NewWith(t testing.TB, settings Settings) *Cluster {
 		t.Fatalf("clienttest: Settings.Nodes is %d: it must not be negative", settings.Nodes)
 	}
 	settings.Nodes = max(settings.Nodes, 1)
-	c := &Cluster{t: t, clock: &clock{start: time.Now()}}
+	c := &Cluster{t: t, clock: memnode.NewClock()}
 	keyring, err := seal.NewKeyring()
 	c.must("make a keyring", err)
 	c.keyring = keyring
 	t.Cleanup(c.end)
 	for i := range settings.Nodes {
-		m := newMember(fmt.Sprintf("n%d", i+1), c.clock)
+		m := &member{Data: memnode.New(fmt.Sprintf("n%d", i+1))}
 		c.members = append(c.members, m)
 		c.must("listen", m.listen())
 	}
 	c.must("found the cluster", found(c.members, keyring, settings.state()))
 	for _, m := range c.members {
-		c.must("start "+m.name, m.start(keyring))
+		c.must("start "+m.Name, m.start(keyring, c.clock))
 	}
 	c.await("all nodes to be ready", c.ready)
 	return c
@@ -122,7 +123,7 @@ func (c *Cluster) Leader() int {
 // Stop stops a node gracefully. Start can start it again with its data.
 func (c *Cluster) Stop(i int) {
 	c.t.Helper()
-	c.must("stop "+c.members[i].name, c.members[i].stop())
+	c.must("stop "+c.members[i].Name, c.members[i].stop())
 }
 
 // Start starts a stopped node again, with its address and its data, and waits until it is ready and has caught up. For that, a majority of
@@ -133,9 +134,9 @@ func (c *Cluster) Start(i int) {
 	if m.running() {
 		return
 	}
-	c.must("start "+m.name, m.listen())
-	c.must("start "+m.name, m.start(c.keyring))
-	c.await(m.name+" to be ready", func() bool { return m.node.Ready() == nil && c.agreed() })
+	c.must("start "+m.Name, m.listen())
+	c.must("start "+m.Name, m.start(c.keyring, c.clock))
+	c.await(m.Name+" to be ready", func() bool { return m.node.Ready() == nil && c.agreed() })
 }
 
 // agreed reports whether all running nodes have the same state.
@@ -165,9 +166,20 @@ func (c *Cluster) end() {
 	for _, m := range c.members {
 		all.Go(func() {
 			if err := errors.Join(m.stop(), m.close()); err != nil {
-				c.t.Errorf("clienttest: stop %s: %v", m.name, err)
+				c.t.Errorf("clienttest: stop %s: %v", m.Name, err)
 			}
 		})
 	}
 	all.Wait()
+}
+
+// Advance lets time pass for the nodes, so that tokens expire and refresh tokens rotate. It takes up to about a second.
+// Clients' caches notice only some seconds later: set Settings.NoLeases if a verified token has to expire at once.
+func (c *Cluster) Advance(d time.Duration) {
+	c.t.Helper()
+	if d < 0 {
+		c.t.Fatalf("clienttest: Advance by %v: it must not be negative", d)
+	}
+	c.clock.Advance(d)
+	c.await("all nodes to be ready", c.ready)
 }

@@ -30,10 +30,10 @@ func found(members []*member, keyring *seal.Keyring, settings fsm.Settings) erro
 	}
 	_, transport := raft.NewInmemTransport("") // only encodes the configuration in an old format, which nobody reads
 	for _, m := range members {
-		if err := m.logs.SetUint64([]byte("CurrentTerm"), 1); err != nil {
+		if err := m.Logs.SetUint64([]byte("CurrentTerm"), 1); err != nil {
 			return err
 		}
-		_, snapshots, err := raftstore.Open(m.logs, m.logs, m.snapshots, slog.New(slog.DiscardHandler))
+		_, snapshots, err := raftstore.Open(m.Logs, m.Logs, m.Snapshots, slog.New(slog.DiscardHandler))
 		if err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ func configuration(members []*member) (c raft.Configuration) {
 			suffrage = raft.Nonvoter
 		}
 		c.Servers = append(c.Servers, raft.Server{
-			ID: raft.ServerID(m.id), Address: raft.ServerAddress(m.raft), Suffrage: suffrage,
+			ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.raft), Suffrage: suffrage,
 		})
 	}
 	return c
@@ -73,7 +73,7 @@ func foundedState(members []*member, keyring *seal.Keyring, settings fsm.Setting
 	entry := fsm.Entry{Commands: []fsm.Command{{Op: found.InFormat(fsm.NewestFormat)}}}
 	for _, m := range members {
 		entry.Commands = append(entry.Commands, fsm.Command{Op: fsm.PutMember{Member: fsm.Member{
-			ID: m.id, Name: m.name, RPCAddress: m.rpc, RaftAddress: m.raft, Version: version, Format: fsm.NewestFormat,
+			ID: m.ID, Name: m.Name, RPCAddress: m.rpc, RaftAddress: m.raft, Version: version, Format: fsm.NewestFormat,
 		}}})
 	}
 	data, err := fsm.EncodeEntry(entry)

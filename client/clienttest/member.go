@@ -5,16 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"time"
 
-	"github.com/google/uuid"
-	"github.com/hashicorp/raft"
-
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server/memnode"
 	"github.com/keyquorum/keyquorum/node"
-	"github.com/keyquorum/keyquorum/node/consensus/raftstore"
 	"github.com/keyquorum/keyquorum/node/timing"
 )
 
@@ -24,11 +20,8 @@ var quick = timing.Timing{Heartbeat: 150 * time.Millisecond, Drain: 100 * time.M
 
 // member is a node with what it keeps when it is stopped: identity, addresses and stores.
 type member struct {
-	name, id  string
+	memnode.Data
 	rpc, raft string
-	logs      *raft.InmemStore
-	snapshots *raftstore.Memory
-	clock     *clock
 	// rpcListener and raftListener are for the next start.
 	rpcListener, raftListener net.Listener
 	// holds are idle connections to both ports. The system gives no other listener a port that is in use, so the node
@@ -38,12 +31,6 @@ type member struct {
 	node *node.Node
 	quit context.CancelFunc
 	done chan error
-}
-
-func newMember(name string, clock *clock) *member {
-	return &member{
-		name: name, id: uuid.NewString(), logs: raft.NewInmemStore(), snapshots: raftstore.NewMemory(), clock: clock,
-	}
 }
 
 // listenAt listens at an address. If that is empty, it takes any free port, and holds it.
@@ -95,19 +82,17 @@ func (m *member) close() error {
 }
 
 // start starts the node.
-func (m *member) start(keyring *seal.Keyring) error {
-	n, err := node.New(node.Config{
-		Settings: node.Settings{Name: m.name}, ID: m.id, Version: version,
-		RPCListener: m.rpcListener, RPCAddress: m.rpc, RaftListener: m.raftListener, RaftAddress: m.raft,
-		Logs: m.logs, Stable: m.logs, Snapshots: m.snapshots,
-		Keyring: keyring, Timing: quick, Wall: m.clock.wall, Mono: m.clock.mono, Logger: slog.New(slog.DiscardHandler),
+func (m *member) start(keyring *seal.Keyring, clock *memnode.Clock) error {
+	n, err := m.Open(node.Config{
+		Version: version, RPCListener: m.rpcListener, RaftListener: m.raftListener,
+		Keyring: keyring, Timing: quick, Wall: clock.Wall, Mono: clock.Mono,
 	})
+	m.rpcListener, m.raftListener = nil, nil
 	if err != nil {
 		return err
 	}
 	ctx, quit := context.WithCancel(context.Background()) //nolint:forbidigo // the node lives until it is stopped
 	m.node, m.quit, m.done = n, quit, make(chan error, 1)
-	m.rpcListener, m.raftListener = nil, nil
 	go func() { m.done <- n.Run(ctx) }()
 	return nil
 }

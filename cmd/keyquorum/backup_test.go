@@ -5,8 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 )
 
 func TestBackupCreateAndShow(t *testing.T) {
@@ -58,25 +56,8 @@ func TestBackupIsNotWrittenToATerminal(t *testing.T) {
 		}
 		var stderr strings.Builder
 		missing := filepath.Join(t.TempDir(), "missing")
-		run(t.Context(), []string{"backup", "create", "--data-dir", missing, "--keyring", missing}, nil, out, &stderr, noEnv)
+		runWith(t.Context(), []string{"backup", "create", "--data-dir", missing, "--keyring", missing}, nil, out, &stderr, noEnv)
 		_ = out.Close()
 		wants(t, stderr.String(), want)
 	}
-}
-
-func TestProgressReportsOnlyLongWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var stderr strings.Builder
-		p := startProgress((&shell{t: t}).session(nil, &stderr), "Opening")
-		time.Sleep(time.Second)
-		p.Step("Reading")
-		_, _ = p.Write(make([]byte, 3<<20))
-		time.Sleep(2 * time.Second)
-		p.Step("Waiting")
-		time.Sleep(2 * time.Second)
-		p.Stop()
-		if got, want := stderr.String(), "Reading: 3 MiB (2s)\nWaiting (4s)\n"; got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	})
 }

@@ -13,10 +13,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"connectrpc.com/connect"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/run"
 )
 
 // smallBench returns a command line that is limited by its counts, however slow the machine is.
@@ -24,7 +24,7 @@ func smallBench(more ...string) []string {
 	return append(strings.Fields("bench --users 20 --callers 4 --duration 1m --timeout 1m --json"), more...)
 }
 
-func benchReportOf(t *testing.T, r result) (report benchReport, steps []string) {
+func benchReportOf(t *testing.T, r result) (report run.BenchReport, steps []string) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(r.out), &report); err != nil {
 		t.Fatal(err)
@@ -156,17 +156,4 @@ func TestBenchRefusesLoadsWithoutBounds(t *testing.T) {
 	wants(t, sh.pipe(2, "", "bench --users 1000001 --callers 1025 --duration 2m").errors,
 		"--users: use at most", "--callers: use at most", "--duration: use at most")
 	wants(t, sh.pipe(2, "", "bench --users 0 --callers 0").errors, "--users: ", "--callers: ")
-}
-
-func TestBenchRatesAndPercentiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		took, err := timeCalls(t.Context(), 7, 200, func(i int) error {
-			time.Sleep(time.Duration(200-i) * time.Second)
-			return nil
-		})
-		want := benchStep{Name: "x", Calls: 200, PerSecond: 50, P50: 100, P99: 198}
-		if got := newBenchStep("x", took, 4*time.Second); err != nil || got != want {
-			t.Errorf("got %+v, %v; want %+v", got, err, want)
-		}
-	})
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 )
 
 // consoleUser is a browser that has opened the link of a console.
@@ -30,7 +31,7 @@ func openConsole(t *testing.T, args ...string) *consoleUser {
 	read, write := io.Pipe()
 	code := make(chan int, 1)
 	go func() {
-		code <- run(ctx, append([]string{"console", "--timeout", "2m"}, args...), nil, write, t.Output(), noEnv)
+		code <- runWith(ctx, append([]string{"console", "--timeout", "2m"}, args...), nil, write, t.Output(), noEnv)
 		_ = write.Close()
 	}()
 	link, _ := bufio.NewReader(read).ReadString('\n')
@@ -100,7 +101,7 @@ func (u *consoleUser) await(path, pattern string) string {
 		if wanted.MatchString(text) {
 			return text
 		}
-		if time.Now().After(deadline) || sleep(u.t.Context(), 100*time.Millisecond) != nil {
+		if time.Now().After(deadline) || cli.Sleep(u.t.Context(), 100*time.Millisecond) != nil {
 			u.t.Fatalf("%s never had %q:\n%s", path, pattern, text)
 		}
 	}

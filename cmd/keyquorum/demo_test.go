@@ -13,7 +13,7 @@ import (
 func TestTheDemoPrintsAllItsSteps(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	var out, errs bytes.Buffer
-	if code := run(t.Context(), []string{"demo"}, nil, &out, &errs, noEnv); code != 0 {
+	if code := runWith(t.Context(), []string{"demo"}, nil, &out, &errs, noEnv); code != 0 {
 		t.Fatalf("exit %d\n%s%s", code, out.String(), errs.String())
 	}
 	for _, evidence := range []string{
@@ -42,7 +42,7 @@ func TestADemoThatIsInterruptedCleansUpAndSaysSo(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	out := &stopper{after: "Ada and Bob log in", stop: cancel}
 	var errs bytes.Buffer
-	if code := run(ctx, []string{"demo"}, nil, out, &errs, noEnv); code == 0 {
+	if code := runWith(ctx, []string{"demo"}, nil, out, &errs, noEnv); code == 0 {
 		t.Error("exit 0, want an error")
 	}
 	if errs.Len() == 0 {

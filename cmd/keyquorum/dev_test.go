@@ -11,8 +11,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 )
 
 // startDev runs dev until the test ends. It returns the URL and the curl command that dev prints.
@@ -22,7 +20,7 @@ func startDev(t *testing.T) (url, curl string) {
 	read, write := io.Pipe()
 	code := make(chan int, 1)
 	go func() {
-		code <- run(ctx, []string{"dev", "--listen", "127.0.0.1:0"}, nil, write, io.Discard, noEnv)
+		code <- runWith(ctx, []string{"dev", "--listen", "127.0.0.1:0"}, nil, write, io.Discard, noEnv)
 		_ = write.Close()
 	}()
 	lines := bufio.NewScanner(read)
@@ -66,14 +64,14 @@ func TestTheCurlCommandThatDevPrintsWorks(t *testing.T) {
 	}
 
 	var out, errs bytes.Buffer
-	if code := run(t.Context(), []string{"verify", "--addr", url}, strings.NewReader(issued.Token), &out, &errs, noEnv); code != 0 {
+	if code := runWith(t.Context(), []string{"verify", "--addr", url}, strings.NewReader(issued.Token), &out, &errs, noEnv); code != 0 {
 		t.Errorf("verify: exit %d\n%s%s", code, out.String(), errs.String())
 	}
-	if code := run(t.Context(), []string{"revoke", "ada", "--addr", url}, nil, &out, &errs, noEnv); code != 0 {
+	if code := runWith(t.Context(), []string{"revoke", "ada", "--addr", url}, nil, &out, &errs, noEnv); code != 0 {
 		t.Errorf("revoke: exit %d\n%s%s", code, out.String(), errs.String())
 	}
 	out.Reset()
-	if code := run(t.Context(), []string{"verify", "--addr", url}, strings.NewReader(issued.Token), &out, &errs, noEnv); code != 1 || !strings.Contains(out.String(), "KEY_NOT_FOUND") {
+	if code := runWith(t.Context(), []string{"verify", "--addr", url}, strings.NewReader(issued.Token), &out, &errs, noEnv); code != 1 || !strings.Contains(out.String(), "KEY_NOT_FOUND") {
 		t.Errorf("verify after revoke: exit %d\n%s", code, out.String())
 	}
 }
@@ -119,27 +117,11 @@ func TestAWebPageCannotUseANodeWithoutTLS(t *testing.T) {
 func TestDevListensOnLoopbackOnly(t *testing.T) {
 	for _, address := range []string{"0.0.0.0:0", ":7400", "192.0.2.1:7400", "[::]:0", "example.com:7400", "7400"} {
 		var out, errs bytes.Buffer
-		if code := run(t.Context(), []string{"dev", "--listen", address}, nil, &out, &errs, noEnv); code != 2 {
+		if code := runWith(t.Context(), []string{"dev", "--listen", address}, nil, &out, &errs, noEnv); code != 2 {
 			t.Errorf("dev --listen %s: exit %d, want 2\n%s", address, code, errs.String())
 		}
 		if !strings.Contains(errs.String(), "--listen") {
 			t.Errorf("dev --listen %s does not name the flag: %s", address, errs.String())
 		}
 	}
-}
-
-// A script may read the first line of a pipe and close it, as head does. A second write would then fail.
-func TestDevPrintsItsGreetingInOneWrite(t *testing.T) {
-	var writes writeCounter
-	greet(cli.NewPrinter(&writes, noEnv), "http://127.0.0.1:7400", "http://127.0.0.1:40000/?secret=S")
-	if writes != 1 {
-		t.Errorf("%d writes", writes)
-	}
-}
-
-type writeCounter int
-
-func (c *writeCounter) Write(b []byte) (int, error) {
-	*c++
-	return len(b), nil
 }

@@ -24,6 +24,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
@@ -288,18 +289,10 @@ func (s *shell) exited(code int, r result, args []string) result {
 	return r
 }
 
-func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env func(string) (string, bool)) int {
-	return cli.NewSession(stdin, stdout, stderr, env).Run(ctx, &commands{}, args)
-}
-
-// wants checks that text contains each of the parts.
-func wants(t *testing.T, text string, parts ...string) {
-	t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(text, part) {
-			t.Errorf("%q is not in\n%s", part, text)
-		}
-	}
+func runWith(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env func(string) (string, bool)) int {
+	session := cli.NewSession(stdin, stdout, stderr, env)
+	session.Version = thisBuild().Version
+	return session.Run(ctx, &commands{}, args)
 }
 
 func claimsOf(t *testing.T, m map[string]any) *structpb.Struct {
@@ -310,3 +303,5 @@ func claimsOf(t *testing.T, m map[string]any) *structpb.Struct {
 	}
 	return s
 }
+
+var wants = testkit.Contains

@@ -25,7 +25,7 @@ func TestTheGatewayDeletesNoFileThatIsNotASocket(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
 	defer cancel()
-	if code := run(ctx, []string{"gateway", "--listen", "unix:" + path}, nil, io.Discard, io.Discard, gatewayEnv); code == 0 {
+	if code := runWith(ctx, []string{"gateway", "--listen", "unix:" + path}, nil, io.Discard, io.Discard, gatewayEnv); code == 0 {
 		t.Error("exit 0")
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "text" {
@@ -47,7 +47,7 @@ func startGateway(t *testing.T, node string) (connect func(request string) net.C
 	var errs bytes.Buffer
 	code := make(chan int, 1)
 	go func() {
-		code <- run(ctx, []string{"gateway", "--listen", "unix:" + path, "--addr", node}, nil, io.Discard, &errs, gatewayEnv)
+		code <- runWith(ctx, []string{"gateway", "--listen", "unix:" + path, "--addr", node}, nil, io.Discard, &errs, gatewayEnv)
 	}()
 	connect = func(request string) (conn net.Conn) {
 		e2e.Await(t, "the gateway to listen", func() bool {
@@ -107,7 +107,7 @@ func TestTheGatewaysSecretMustBeASecret(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
 	defer cancel()
 	var errs bytes.Buffer
-	if code := run(ctx, []string{"gateway", "--listen", "127.0.0.1:0", "--secret-file", path}, nil, io.Discard, &errs, gatewayEnv); code == 0 || !strings.Contains(errs.String(), "chmod 600") {
+	if code := runWith(ctx, []string{"gateway", "--listen", "127.0.0.1:0", "--secret-file", path}, nil, io.Discard, &errs, gatewayEnv); code == 0 || !strings.Contains(errs.String(), "chmod 600") {
 		t.Errorf("exit %d: %s", code, errs.String())
 	}
 }

@@ -59,7 +59,7 @@ func TestGatewaySettingsAreExplainedOffline(t *testing.T) {
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
 		var out strings.Builder
-		code := run(ctx, args(c.line), nil, &out, &out, gatewayEnv)
+		code := runWith(ctx, args(c.line), nil, &out, &out, gatewayEnv)
 		if code != c.code || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%s: exit %d: %s", c.line, code, &out)
 		}
@@ -100,13 +100,13 @@ func TestTheGatewaysFlagsHaveTheirEffect(t *testing.T) {
 	var log strings.Builder
 	code := make(chan int, 1)
 	go func() {
-		code <- run(ctx, args("gateway --addr "+cluster.Addrs()[0]+" --listen "+at+" --probe-listen "+probes+`
+		code <- runWith(ctx, args("gateway --addr "+cluster.Addrs()[0]+" --listen "+at+" --probe-listen "+probes+`
 --listen-beyond-loopback --rules @a --rules @b --url-from path --method-from request --json
 --cookie-domain shop.example --cookie-path /app --cookie-same-site strict --secret-file @secret
 --cors-origin https://App.example/`), nil, io.Discard, &log, gatewayEnv)
 	}()
 	e2e.Await(t, "the gateway to be ready", func() bool {
-		return run(ctx, args("health --addr http://"+probes), nil, io.Discard, io.Discard, noEnv) == 0
+		return runWith(ctx, args("health --addr http://"+probes), nil, io.Discard, io.Discard, noEnv) == 0
 	})
 	for url, want := range map[string]string{
 		at + "/auth/login":     "200 OK",

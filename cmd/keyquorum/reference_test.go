@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/alecthomas/kong"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
 )
 
 var writeReference = flag.Bool("write-reference", false, "write docs/reference/settings.md and docs/reference/metrics.md")
@@ -75,7 +77,7 @@ func TestReferenceOfSettingsIsCurrent(t *testing.T) {
 	page.table("Cluster",
 		"These are replicated. Set them as `NAME=VALUE` with `keyquorum init` or `keyquorum settings`.",
 		"name", "default", "meaning")
-	for line := range strings.Lines(new(settingsCommand).Help()) {
+	for line := range strings.Lines(new(admin.Settings).Help()) {
 		setting, help, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		name, value, _ := strings.Cut(setting, "=")
 		page.row(codeCell(name), codeCell(value), plainCell(help))

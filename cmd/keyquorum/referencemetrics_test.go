@@ -17,6 +17,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/protobuf/encoding/protodelim"
 
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/test/e2e"
@@ -29,7 +30,7 @@ func TestReferenceOfMetricsIsCurrent(t *testing.T) {
 	log, ended := newLines(), make(chan int)
 	go func() {
 		args := []string{"gateway", "--listen", "127.0.0.1:0", "--addr", node.rpc}
-		ended <- run(t.Context(), args, nil, io.Discard, log, gatewayEnv)
+		ended <- runWith(t.Context(), args, nil, io.Discard, log, gatewayEnv)
 	}()
 	t.Cleanup(func() { <-ended })
 	gateway := log.await(t, `the gateway answers" at=(\S+)`)[0]
@@ -47,7 +48,7 @@ func TestReferenceOfMetricsIsCurrent(t *testing.T) {
 	var settings result
 	e2e.Await(t, "the settings", func() bool { settings = operator.run("settings"); return settings.code == 0 })
 	for line := range strings.Lines(settings.out) {
-		wants(t, new(settingsCommand).Help(), strings.TrimSpace(line)+": ")
+		wants(t, new(admin.Settings).Help(), strings.TrimSpace(line)+": ")
 	}
 }
 

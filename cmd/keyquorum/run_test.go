@@ -21,6 +21,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -164,7 +165,7 @@ func TestAnAnswerThatCannotBeWrittenIsAFailure(t *testing.T) {
 	env := func(name string) (string, bool) { return address, name == "KEYQUORUM_ADDR" }
 	for _, line := range []string{"issue alice", "issue alice --json", "sessions", "version", "version --json", "--help"} {
 		var told strings.Builder
-		if code := run(t.Context(), strings.Fields(line), strings.NewReader(""), brokenPipe{}, &told, env); code != 3 {
+		if code := runWith(t.Context(), strings.Fields(line), strings.NewReader(""), brokenPipe{}, &told, env); code != 3 {
 			t.Errorf("%s: exit %d", line, code)
 		}
 		wants(t, told.String(), "could not be written: broken pipe")
@@ -188,7 +189,7 @@ func TestHelp(t *testing.T) {
 	if got := sh.must(0, "audit", "--help"); got != audit {
 		t.Errorf("audit --help prints\n%s", got.out)
 	}
-	for _, setting := range settingsOf(new(v1.Settings)) {
+	for _, setting := range admin.SettingsOf(new(v1.Settings)) {
 		wants(t, sh.must(0, "help", "settings").out, "\n    "+setting[0]+"=")
 	}
 	wants(t, sh.must(2, "help", "isue").errors, "unexpected argument isue")

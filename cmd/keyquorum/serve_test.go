@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 )
 
 // lines is a stderr that can be read while it is written.
@@ -75,7 +77,7 @@ func serveNode(t *testing.T, dir, name string, more ...string) *served {
 		"--listen", "127.0.0.1:0", "--raft-listen", "127.0.0.1:0", "--gossip-listen", "127.0.0.1:0", "--probe-listen", "127.0.0.1:0",
 	}, more...)
 	env := func(string) (string, bool) { return "", false }
-	go func() { n.exit <- run(ctx, args, strings.NewReader(""), new(bytes.Buffer), n.log, env) }()
+	go func() { n.exit <- runWith(ctx, args, strings.NewReader(""), new(bytes.Buffer), n.log, env) }()
 	t.Cleanup(func() { n.end(t) })
 	found := n.log.await(t, `"?keyquorum starts"? name=`+name+` id=\S+ version=\S+ rpc=(\S+) raft=\S+ gossip=(\S+) data_dir=\S+ probes=(\S+)`)
 	n.rpc, n.gossip, n.probes = found[0], found[1], found[2]
@@ -159,7 +161,7 @@ func TestThreeNodesByHand(t *testing.T) {
 // got no answer.
 func (s *shell) answered(code int, args ...string) (r result) {
 	s.t.Helper()
-	for end := time.Now().Add(20 * time.Second); ; <-time.After(retryPause) {
+	for end := time.Now().Add(20 * time.Second); ; <-time.After(cli.RetryPause) {
 		if r = s.run(args...); r.code != 3 || time.Now().After(end) {
 			return s.exited(code, r, args)
 		}
@@ -249,7 +251,7 @@ func TestServeWaitsForTheNameThatItListensAt(t *testing.T) {
 	defer stop()
 	log, exit := newLines(), make(chan int, 1)
 	go func() {
-		exit <- run(ctx, []string{
+		exit <- runWith(ctx, []string{
 			"serve", "--insecure", "--name", "n1", "--data-dir", filepath.Join(dir, "n1"), "--keyring", filepath.Join(dir, "keyring"),
 			"--listen", "127.0.0.1:0", "--raft-listen", "n1.invalid:0", "--gossip-listen", "127.0.0.1:0",
 		}, nil, new(bytes.Buffer), log, noEnv)

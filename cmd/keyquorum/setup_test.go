@@ -34,7 +34,7 @@ func TestSecretFilesOfSetupAreOnlyForTheirOwner(t *testing.T) {
 			}
 			text = string(b)
 		}
-		secret := d.IsDir() || strings.Contains(text, "PRIVATE KEY") || d.Name() == keyringFile
+		secret := d.IsDir() || strings.Contains(text, "PRIVATE KEY") || d.Name() == "keyring"
 		if secret && open {
 			t.Errorf("%s has mode %v", path, info.Mode())
 		}
@@ -53,14 +53,14 @@ func TestSetupDoesNotCopyAKeyringThatOthersCanRead(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	sh := &shell{t: t}
 	sh.must(0, "setup", dir)
-	if err := os.Chmod(filepath.Join(dir, rootFolder, keyringFile), 0o644); err != nil {
+	if err := os.Chmod(filepath.Join(dir, "root", "keyring"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(filepath.Join(dir, "n1", keyringFile)); err != nil {
+	if err := os.Remove(filepath.Join(dir, "n1", "keyring")); err != nil {
 		t.Fatal(err)
 	}
 	r := sh.run("setup", "--if-missing", dir)
-	if _, err := os.Stat(filepath.Join(dir, "n1", keyringFile)); r.code == 0 || err == nil {
+	if _, err := os.Stat(filepath.Join(dir, "n1", "keyring")); r.code == 0 || err == nil {
 		t.Errorf("the keyring was copied: exit %d, %s", r.code, r.errors)
 	}
 	wants(t, r.errors, "chmod 600")
@@ -72,7 +72,7 @@ func TestSetupAddsNoNodeWithoutTheClustersOwnKeyringAndCA(t *testing.T) {
 	sh := &shell{t: t}
 	temp := t.TempDir()
 	dir, other, apart := filepath.Join(temp, "cluster"), filepath.Join(temp, "other"), filepath.Join(temp, "apart")
-	root := filepath.Join(dir, rootFolder)
+	root := filepath.Join(dir, "root")
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -95,16 +95,16 @@ func TestSetupAddsNoNodeWithoutTheClustersOwnKeyringAndCA(t *testing.T) {
 	if _, err := os.Stat(root); err == nil {
 		t.Error("setup created a second root")
 	}
-	for _, file := range []string{keyringFile, certs.CACertFile} {
+	for _, file := range []string{"keyring", certs.CACertFile} {
 		must(os.CopyFS(root, os.DirFS(apart)))
-		must(os.Chmod(filepath.Join(root, keyringFile), 0o600))
+		must(os.Chmod(filepath.Join(root, "keyring"), 0o600))
 		must(os.Chmod(filepath.Join(root, certs.CAKeyFile), 0o600))
-		must(os.Rename(filepath.Join(other, rootFolder, file), filepath.Join(root, file)))
+		must(os.Rename(filepath.Join(other, "root", file), filepath.Join(root, file)))
 		wants(t, grow(1), filepath.Join(dir, "n1", file), "put")
 		must(os.RemoveAll(root))
 	}
 	must(os.Rename(apart, root))
-	sh.must(0, "keyring", "rotate", filepath.Join(dir, "n1", keyringFile))
+	sh.must(0, "keyring", "rotate", filepath.Join(dir, "n1", "keyring"))
 	grow(0)
 }
 
@@ -140,10 +140,10 @@ func TestSetupForSeparateMachinesWritesCompleteSettings(t *testing.T) {
 		wants(t, string(text), want...)
 	}
 	for _, name := range []string{"n1", "n2"} { // the settings are valid; only the files do not exist here
-		settings, missing := filepath.Join(dir, name, serveSettings), "no such file"
-		wants(t, sh.must(1, "serve", "--config", settings, "--keyring", filepath.Join(dir, name, keyringFile)).errors, missing)
+		settings, missing := filepath.Join(dir, name, "serve.yaml"), "no such file"
+		wants(t, sh.must(1, "serve", "--config", settings, "--keyring", filepath.Join(dir, name, "keyring")).errors, missing)
 	}
-	wants(t, sh.must(3, "status", "--config", filepath.Join(dir, "operator", clientFile), "--addr", "127.0.0.1:1").errors, "127.0.0.1:1")
+	wants(t, sh.must(3, "status", "--config", filepath.Join(dir, "operator", "client.yaml"), "--addr", "127.0.0.1:1").errors, "127.0.0.1:1")
 }
 
 func TestSetupAddsAndReplacesNodes(t *testing.T) {
@@ -170,7 +170,8 @@ func TestSetupAddsAndReplacesNodes(t *testing.T) {
 	}
 	wants(t, setup(0, successor...).out, dir+"/n2  to 10.0.0.9")
 	wants(t, setup(0, successor...).out, "Nothing is missing")
-	wants(t, textAt(t, dir, operatorFolder, clientFile), `addr: "10.0.0.1:7400,10.0.0.9:7400,10.0.0.3:7400,10.0.0.4:7400"`)
+	settings, _ := os.ReadFile(filepath.Join(dir, "operator", "client.yaml"))
+	wants(t, string(settings), `addr: "10.0.0.1:7400,10.0.0.9:7400,10.0.0.3:7400,10.0.0.4:7400"`)
 }
 
 func TestGitIgnoresTheFilesOfSetup(t *testing.T) {
@@ -190,13 +191,13 @@ func TestGitIgnoresTheFilesOfSetup(t *testing.T) {
 	sh := &shell{t: t}
 	sh.must(0, "setup", filepath.Join(repository, "cluster"))
 	sh.must(0, "setup", repository) // an existing folder has other files, which git must not ignore
-	sh.must(0, "cert", "ops", "--role", "operator", "--ca", filepath.Join(repository, "cluster", rootFolder), "--out", filepath.Join(repository, "ops"))
+	sh.must(0, "cert", "ops", "--role", "operator", "--ca", filepath.Join(repository, "cluster", "root"), "--out", filepath.Join(repository, "ops"))
 	empty := filepath.Join(repository, "secrets")
 	if err := os.Mkdir(empty, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	sh.must(0, "cert", "ops", "--role", "operator", "--ca", filepath.Join(repository, "cluster", rootFolder), "--out", empty)
-	sh.must(0, "keyring", "init", filepath.Join(empty, keyringFile))
+	sh.must(0, "cert", "ops", "--role", "operator", "--ca", filepath.Join(repository, "cluster", "root"), "--out", empty)
+	sh.must(0, "keyring", "init", filepath.Join(empty, "keyring"))
 	if listed := git("add", "--dry-run", "."); listed != "" {
 		t.Errorf("git would add\n%s", listed)
 	}
@@ -214,10 +215,10 @@ func TestSetupAddsAClientWithOnlyItsRoles(t *testing.T) {
 	for _, wrong := range []string{"shop", "shop=node", "n1=verifier", "root=verifier", "..=verifier", "=verifier"} {
 		wants(t, add(2, wrong).errors, "--client: ")
 	}
-	if messages := sh.parse(new(commands), "verify", "--config", filepath.Join(dir, "shop", clientFile)); messages != "" {
+	if messages := sh.parse(new(commands), "verify", "--config", filepath.Join(dir, "shop", "client.yaml")); messages != "" {
 		t.Error(messages)
 	}
-	if exists(filepath.Join(dir, "shop", keyringFile)) {
+	if _, err := os.Stat(filepath.Join(dir, "shop", "keyring")); err == nil {
 		t.Error("the client got the keyring")
 	}
 }

@@ -140,7 +140,7 @@ func TestAnInterruptEndsTheWaitForStdin(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		stdin := onFirstRead{cancel, make(chan struct{})}
 		var told strings.Builder
-		if code := run(ctx, strings.Fields(line), stdin, io.Discard, &told, env); code != 3 {
+		if code := runWith(ctx, strings.Fields(line), stdin, io.Discard, &told, env); code != 3 {
 			t.Errorf("%s: exit %d", line, code)
 		}
 		wants(t, told.String(), "given up while reading")
@@ -151,7 +151,7 @@ func TestAnInterruptEndsTheWaitForStdin(t *testing.T) {
 func TestAStdinThatCannotBeReadIsAUsageError(t *testing.T) {
 	var told strings.Builder
 	stdin := iotest.ErrReader(errors.New("is a directory"))
-	if code := run(t.Context(), []string{"verify"}, stdin, io.Discard, &told, noEnv); code != 2 {
+	if code := runWith(t.Context(), []string{"verify"}, stdin, io.Discard, &told, noEnv); code != 2 {
 		t.Errorf("exit %d", code)
 	}
 	wants(t, told.String(), "TOKEN: is a directory")
@@ -210,9 +210,14 @@ func post(t *testing.T, address, path, body string) string {
 }
 
 func TestEveryReasonHasAnExplanation(t *testing.T) {
+	n := &fakeNode{}
+	sh := at(t, n.serve(t))
 	for number, name := range v1.VerifyResponse_Reason_name {
-		if number != 0 && reasons[v1.VerifyResponse_Reason(number)] == "" {
-			t.Errorf("the reason %s has no explanation", name)
+		n.tokens[name] = &v1.VerifyResponse{Reason: v1.VerifyResponse_Reason(number)}
+	}
+	for number, name := range v1.VerifyResponse_Reason_name {
+		if out := sh.must(1, "verify", name).out; number != 0 && strings.Contains(out, "does not know") {
+			t.Errorf("the reason %s has no explanation: %s", name, out)
 		}
 	}
 }

@@ -170,7 +170,7 @@ func TestHealthWarnsOfTLSFlagsWithPlainHTTP(t *testing.T) {
 	url, _ := startDev(t)
 	at(t, url).must(0, "setup", "c")
 	args := []string{
-		"health", "--tls-ca=c/operator/ca.crt", "--tls-cert=c/operator/" + leafCert, "--tls-key=c/operator/" + leafKey,
+		"health", "--tls-ca=c/operator/ca.crt", "--tls-cert=c/operator/tls.crt", "--tls-key=c/operator/tls.key",
 	}
 	const why = ": has no effect with an http:// address"
 	wants(t, at(t, url).must(0, args...).errors, "--tls-ca"+why, "--tls-cert"+why, "--tls-key"+why)

@@ -34,3 +34,13 @@ func (l *Log) Await(t testing.TB, pattern string) (match []string) {
 	}
 	return match
 }
+
+// Contains checks that text contains each of the parts.
+func Contains(t testing.TB, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%q is not in\n%s", part, text)
+		}
+	}
+}

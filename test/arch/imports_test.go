@@ -104,8 +104,13 @@ var layers = []layer{
 		"it hands the adapters to a node, for all that run members: it is cmd's part that tests share",
 	},
 	{
+		"cmd/keyquorum/internal/cli",
+		[]string{"client", "internal", "rpc/gen"},
+		"all commands stand on it, so it knows none of them",
+	},
+	{
 		"cmd/keyquorum/internal/gateway",
-		[]string{"cmd/keyquorum/internal/gateway", "client", "internal", "rpc/gen"},
+		[]string{"cmd/keyquorum/internal/gateway", "cmd/keyquorum/internal/cli", "client", "internal", "rpc/gen"},
 		"it is an application of the cluster, and knows it by the client",
 	},
 	{
@@ -149,7 +154,7 @@ var vendors = []vendor{
 		"github.com/hashicorp/raft",
 		[]string{
 			"fsm", "node", "internal/seed", "internal/datadir", "internal/backup/stopped", "internal/compat/migrate",
-			"cmd", "client/clienttest", "test",
+			"internal/server/memnode", "client/clienttest", "test",
 		},
 		"raft sits behind the node; fsm and the stores implement its interfaces",
 	},

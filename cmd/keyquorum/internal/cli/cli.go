@@ -59,9 +59,12 @@ type Session struct {
 	Environ []string
 	// JSON reports whether the user wants answers as JSON.
 	JSON bool
+	// Version is the program's version, which a node reports to the others.
+	Version string
 
-	app   *kong.Kong
-	typed map[string]string // see settings
+	grammar reflect.Type // of the commands that were parsed
+	app     *kong.Kong
+	typed   map[string]string // see settings
 }
 
 // Answer returns err if it is not nil. Otherwise it prints the answer: as JSON, or by calling text.
@@ -122,7 +125,7 @@ type globals struct {
 // Parse reads the arguments and the settings into one of the commands. It returns the command's name with those of its parents. The
 // command is nil if help was printed instead. An error is a *UsageError with all that is wrong.
 func (s *Session) Parse(commands any, args []string) (name string, command Command, err error) {
-	s.typed = map[string]string{}
+	s.grammar, s.typed = reflect.TypeOf(commands).Elem(), map[string]string{}
 	settings := &settings{env: s.Env, file: map[string]given{}, typed: s.typed}
 	s.app = newParser(commands, settings)
 	settings.names = namesOf(s.app.Model.Node)
@@ -160,6 +163,13 @@ func (s *Session) Parse(commands any, args []string) (name string, command Comma
 	}
 	command, err = s.configure(settings, kctx)
 	return name, command, err
+}
+
+// ParseAnother is for a command that runs another one. It parses that command line, with its own environment.
+func (s *Session) ParseAnother(env func(string) (string, bool), args ...string) (Command, error) {
+	other := Session{Out: s.Out, Err: s.Err, Env: env}
+	_, command, err := other.Parse(reflect.New(s.grammar).Interface(), args)
+	return command, err
 }
 
 func newParser(commands any, settings *settings) *kong.Kong {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/keyquorum/keyquorum/internal/duration"
 )
 
@@ -52,4 +54,39 @@ func parseSize(text string, bits int) (uint64, error) {
 		return 0, strconv.ErrRange
 	}
 	return n * unit, err
+}
+
+// ParseInstant accepts a date, which begins at 0:00 UTC, or a time with its zone as in RFC 3339.
+func ParseInstant(text string) (time.Time, bool) {
+	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", time.DateOnly} {
+		if at, err := time.Parse(layout, text); err == nil {
+			return at, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// zeros are the parts of a duration such as 15m0s that say nothing.
+var zeros = regexp.MustCompile(`([hm])(0m)?0s$`)
+
+// FormatDuration returns a duration as people type it, such as 15m.
+func FormatDuration(d *durationpb.Duration) string {
+	return zeros.ReplaceAllString(d.AsDuration().String(), "$1")
+}
+
+// WireDuration converts the value of an optional flag for a request.
+func WireDuration(d *time.Duration) *durationpb.Duration {
+	if d == nil {
+		return nil
+	}
+	return durationpb.New(*d)
+}
+
+// Milliseconds formats a measured duration to the millisecond. It returns "" for nil.
+func Milliseconds(d *durationpb.Duration) string {
+	if d == nil {
+		return ""
+	}
+	return d.AsDuration().Round(time.Millisecond).String()
 }

@@ -6,7 +6,9 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
 	"github.com/keyquorum/keyquorum/internal/audit"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
@@ -20,27 +22,13 @@ const (
 	maxSearched  = 8 * chunkRecords
 )
 
-// Filter selects audit records.
-type Filter interface {
+// filter selects audit records.
+type filter interface {
 	Matches(r *v1.AuditRecord) bool
-	// Last returns the number of the last record that can match, given that of the node's last one.
-	Last(ctx context.Context, node *rpcclient.Client, stored uint64) (uint64, error)
-}
-
-// anyTime is the part of a Filter that has no limit in time.
-type anyTime struct{}
-
-func (anyTime) Last(_ context.Context, _ *rpcclient.Client, stored uint64) (uint64, error) {
-	return stored, nil
 }
 
 // userHistory selects what has happened to the sessions and keys of a user.
-type userHistory struct {
-	anyTime
-	user string
-}
-
-func historyOf(user string) userHistory { return userHistory{user: user} }
+type userHistory struct{ user string }
 
 func (h userHistory) Matches(r *v1.AuditRecord) bool {
 	kind := audit.Kind(r.GetKind())
@@ -48,7 +36,9 @@ func (h userHistory) Matches(r *v1.AuditRecord) bool {
 }
 
 type query struct {
-	filter Filter
+	filter filter
+	// until is the time from which filter matches no record; zero if there is none.
+	until time.Time
 	// before is the record after the last one to read; 0 for the newest.
 	before uint64
 	limit  int
@@ -91,8 +81,12 @@ func (q query) run(ctx context.Context, s *snapshot, node *rpcclient.Client) (fo
 	}
 	if q.before != 0 {
 		found.To = min(found.To, q.before-1)
-	} else if found.To, err = q.filter.Last(ctx, node, found.To); err != nil {
-		return found, err
+	} else if !q.until.IsZero() {
+		after, err := (&admin.AuditFilter{Since: q.until}).First(ctx, node, found.To)
+		if err != nil {
+			return found, err
+		}
+		found.To = after - 1
 	}
 	for found.From = found.To + 1; found.From > 1 && found.To+1-found.From < maxSearched && !found.Gone; {
 		first := found.From - min(chunkRecords, found.From-1)
@@ -169,10 +163,10 @@ type auditPage struct {
 }
 
 func (c *Console) audit(v *visit) {
-	page, filter := c.auditForm(v)
+	page, filter := auditForm(v)
 	if page.Fault == nil {
 		before, _ := strconv.ParseUint(v.r.Form.Get("before"), 10, 64) // 0 for anything but a number
-		page.Records = search(v.r.Context(), v.cluster, query{filter, before, recordsPerPage})
+		page.Records = search(v.r.Context(), v.cluster, query{filter, filter.Until, before, recordsPerPage})
 		page.Paged = before != 0
 		page.Live = !page.Paged && page.Until == "" && !page.Records.refused
 	}
@@ -181,7 +175,7 @@ func (c *Console) audit(v *visit) {
 
 // filterAudit takes the filter by POST, so that a token that is pasted by mistake does not get into a URL.
 func (c *Console) filterAudit(v *visit) {
-	page, _ := c.auditForm(v)
+	page, _ := auditForm(v)
 	if page.Fault != nil {
 		render(v, "audit", page)
 		return
@@ -189,14 +183,19 @@ func (c *Console) filterAudit(v *visit) {
 	redirect(v.w, "audit?"+url.Values{"user": {page.User}, "kind": {page.Kind}, "until": {page.Until}}.Encode())
 }
 
-func (c *Console) auditForm(v *visit) (auditPage, Filter) {
+func auditForm(v *visit) (auditPage, *admin.AuditFilter) {
 	page := auditPage{frame: v.frame("Audit log", "audit", false), Kinds: audit.Kinds()}
 	user, kind, until := v.r.Form.Get("user"), v.r.Form.Get("kind"), v.r.Form.Get("until")
 	if page.Fault = refuseTokens(user, kind, until); page.Fault != nil {
 		return page, nil
 	}
 	page.User, page.Kind, page.Until = user, kind, until
-	filter, err := c.cfg.Rules.Filter(user, kind, until)
+	end, err := admin.ParseAuditTime(until, time.Now())
+	filter := &admin.AuditFilter{User: user, Until: end}
+	if err == nil && kind != "" {
+		filter.Kinds = make([]audit.Kind, 1)
+		filter.Kinds[0], err = admin.ParseAuditKind(kind)
+	}
 	if err != nil {
 		page.Fault = &note{Warning, err.Error()}
 	}

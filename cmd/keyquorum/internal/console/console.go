@@ -6,6 +6,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -14,38 +15,16 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keyquorum/keyquorum/internal/rpcclient"
-	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 )
 
-// Config configures a Console.
-type Config struct {
-	// Addrs are the nodes to ask first. The console learns the other members from them.
-	Addrs  []string
-	Dialer Dialer
-	Rules  Rules
-	// Timeout limits a page's wait for one node. A poll waits half as long.
-	Timeout time.Duration
-	// Certificates are the console's own, for the list of what expires.
-	Certificates []Expiry
-}
-
-// Dialer makes clients with the operator's credential.
-type Dialer interface {
-	// One returns a client of one node.
-	One(address string, timeout time.Duration) (*rpcclient.Client, error)
-}
-
-// Rules are what the console shares with other commands, so that they cannot disagree.
-type Rules interface {
-	// Conclude judges the cluster, given its members and the status that lists them.
-	Conclude(asked *v1.StatusResponse, nodes []Node) Health
-	// Unanswered says what to do if no node has returned its status.
-	Unanswered(err error) string
-	// Role names a member's role, given the leader's id.
-	Role(m *v1.Member, leader string) string
-	// Filter parses a filter of audit records. Empty arguments match all records.
-	Filter(user, kind, until string) (Filter, error)
+// config says how the console reaches the nodes.
+type config struct {
+	// cluster has the operator's credential, and the nodes to ask first. The console learns the other members from them.
+	cluster *cli.Cluster
+	// timeout limits a page's wait for one node. A poll waits half as long.
+	timeout time.Duration
 }
 
 // Level is how much attention something needs. It is also a class in the style sheet.
@@ -69,16 +48,27 @@ type Health struct {
 
 // Console serves the pages.
 type Console struct {
-	cfg      Config
 	listener net.Listener
 	guard    guard
 	monitor  *monitor
 	notices  notices
+	// certificates are the console's own, for the list of what expires.
+	certificates []Expiry
 }
 
-// New returns a console for a listener on loopback. Run must follow.
-func New(listener net.Listener, cfg Config) *Console {
-	return &Console{cfg: cfg, listener: listener, guard: newGuard(listener.Addr().String()), monitor: newMonitor(cfg)}
+// Listen returns a console of a cluster at a loopback address. Run must follow.
+func Listen(address string, c *cli.Cluster) (*Console, error) {
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return &Console{
+		listener: listener, guard: newGuard(listener.Addr().String()),
+		monitor: newMonitor(config{c, cmp.Or(c.Timeout, 2*admin.MemberTimeout)}),
+		certificates: append(
+			expiriesIn(c.TLSCert, "Your certificate", `Renew it with "keyquorum cert".`),
+			expiriesIn(c.TLSCA, "CA", "Change the CA: see docs/operating/access.md.")...),
+	}, nil
 }
 
 // Link returns the URL that lets a browser in. It is a secret.

@@ -18,7 +18,7 @@ const pollEvery = 2 * time.Second
 
 // monitor polls the nodes in the background, so that no page waits for a dead one, and more pages cost no more polls.
 type monitor struct {
-	cfg Config
+	cfg config
 	// polled is closed after the first poll.
 	polled  chan struct{}
 	current atomic.Pointer[snapshot]
@@ -30,7 +30,7 @@ type monitor struct {
 	history history
 }
 
-func newMonitor(cfg Config) *monitor {
+func newMonitor(cfg config) *monitor {
 	return &monitor{cfg: cfg, polled: make(chan struct{}), peers: make(map[string]*peer)}
 }
 
@@ -77,14 +77,14 @@ func (m *monitor) poll(ctx context.Context) {
 func (m *monitor) pollAll(ctx context.Context, peers []*peer) {
 	var all sync.WaitGroup
 	for _, p := range peers {
-		all.Go(func() { p.poll(ctx, m.cfg.Timeout/2) })
+		all.Go(func() { p.poll(ctx, m.cfg.timeout/2) })
 	}
 	all.Wait()
 }
 
 // known returns a peer for each given address, and then for each member that none of those is.
 func (m *monitor) known() (peers []*peer) {
-	for _, address := range m.cfg.Addrs {
+	for _, address := range m.cfg.cluster.Addr {
 		peers = append(peers, m.peerAt(address, ""))
 	}
 	for _, member := range m.members {
@@ -106,7 +106,7 @@ func (m *monitor) peerAt(address, memberID string) *peer {
 	p := m.peers[address]
 	if p == nil {
 		p = &peer{given: memberID == ""}
-		p.client, p.err = m.cfg.Dialer.One(address, m.cfg.Timeout)
+		p.client, p.err = m.cfg.cluster.One(address, m.cfg.timeout)
 		m.peers[address] = p
 	}
 	p.memberID = memberID
@@ -132,7 +132,7 @@ func byRank(a, b *peer) int { return cmp.Compare(a.rank(), b.rank()) }
 type peer struct {
 	// client is nil if the address cannot be used.
 	client *rpcclient.Client
-	// given is set for an address of Config.Addrs. At any other, only the member memberID counts.
+	// given is set for an address in --addr. At any other, only the member memberID counts.
 	given    bool
 	memberID string
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -51,7 +52,7 @@ func (c *Console) overview(v *visit) {
 	s := v.cluster
 	page := overviewPage{
 		frame: v.frame("Overview", ".", true), Status: s.status, Leader: s.nameOf(s.leader),
-		Plots: plotsOf(s.samples, s.polled), Regions: c.regionsOf(s),
+		Plots: plotsOf(s.samples, s.polled), Regions: regionsOf(s),
 		HoldersProblem: problemOf(s.statusErr, "The list of lease holders", identity.Operator),
 	}
 	if len(s.samples) == 0 {
@@ -67,7 +68,7 @@ func (c *Console) overview(v *visit) {
 	render(v, "overview", page)
 }
 
-func (c *Console) regionsOf(s *snapshot) (regions []region) {
+func regionsOf(s *snapshot) (regions []region) {
 	var committed uint64
 	for _, n := range s.nodes {
 		committed = max(committed, n.Status.GetCommitIndex())
@@ -78,7 +79,7 @@ func (c *Console) regionsOf(s *snapshot) (regions []region) {
 			regions = append(regions, region{Name: name})
 		}
 		row := rowOf(n, committed)
-		row.Role = c.cfg.Rules.Role(n.Member, s.leader)
+		row.Role = admin.RoleName(n.Member, s.leader)
 		if isDenied(s.statusErr) {
 			row.State, row.Level = "unknown", Unknown
 		}

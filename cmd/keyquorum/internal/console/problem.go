@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
@@ -23,30 +24,23 @@ func problemOf(err error, panel string, role identity.Role) *note {
 		text := fmt.Sprintf("%s needs the role %s. Start the console with a credential that has it, "+
 			"such as operator/client.yaml.", panel, role)
 		if role == identity.Viewer || role == identity.Revoker { // an API token can have them for some users only
-			text += " The node says: " + messageOf(err)
+			text += " The node says: " + cli.Plain(err).Error()
 		}
 		return &note{Unknown, text}
 	case errors.Is(err, rpcclient.ErrUnimplemented):
 		return &note{Unknown, panel + " needs a newer version on the nodes."}
 	case errors.Is(err, rpcclient.ErrInvalidArgument):
-		return &note{Warning, messageOf(err)}
+		return &note{Warning, cli.Plain(err).Error()}
 	}
 	return &note{Bad, panel + " is not available: " + reasonOf(err)}
 }
 
-func messageOf(err error) string {
-	if failed, ok := errors.AsType[*rpcclient.Error](err); ok {
-		return failed.Message
-	}
-	return err.Error()
-}
-
-// reasonOf is messageOf with the node's address.
+// reasonOf returns the message of an error with the node's address.
 func reasonOf(err error) string {
 	if failed, ok := errors.AsType[*rpcclient.Error](err); ok && failed.Node != "" {
 		return failed.Message + " (" + failed.Node + ")"
 	}
-	return messageOf(err)
+	return cli.Plain(err).Error()
 }
 
 func isDenied(err error) bool { return errors.Is(err, rpcclient.ErrPermissionDenied) }
@@ -56,5 +50,5 @@ func isRefusal(err error) bool { return isDenied(err) || errors.Is(err, rpcclien
 
 // isUnanswered reports whether nothing was changed, and another node may answer.
 func isUnanswered(err error) bool {
-	return errors.Is(err, rpcclient.ErrUnavailable) || errors.Is(err, rpcclient.ErrDeadlineExceeded)
+	return cli.IsAny(err, rpcclient.ErrUnavailable, rpcclient.ErrDeadlineExceeded)
 }

@@ -106,7 +106,7 @@ func (c *Console) user(v *visit) {
 		page.Sessions = append(page.Sessions, cardOf(s, v.cluster.now()))
 	}
 	if err == nil && v.r.Header.Get(liveHeader) == "" {
-		page.History = search(ctx, v.cluster, query{filter: historyOf(name), limit: historyRecords})
+		page.History = search(ctx, v.cluster, query{filter: userHistory{name}, limit: historyRecords})
 	}
 	render(v, "user", page)
 }

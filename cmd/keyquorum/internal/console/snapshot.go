@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -45,11 +48,11 @@ type snapshot struct {
 // maxAsked is how many nodes a page asks for one answer.
 const maxAsked = 2
 
-func newSnapshot(cfg Config, peers []*peer, members []*v1.Member) *snapshot {
+func newSnapshot(cfg config, peers []*peer, members []*v1.Member) *snapshot {
 	peers = slices.SortedStableFunc(slices.Values(peers), byRank)
 	best := peers[0]
 	s := &snapshot{
-		status: best.status, statusErr: best.err, activityErr: best.activityErr, timeout: cfg.Timeout,
+		status: best.status, statusErr: best.err, activityErr: best.activityErr, timeout: cfg.timeout,
 		leader: cmp.Or(best.status.GetLeaderId(), best.members.GetLeaderId()),
 	}
 	for _, p := range peers {
@@ -66,19 +69,43 @@ func newSnapshot(cfg Config, peers []*peer, members []*v1.Member) *snapshot {
 	}
 	slices.SortStableFunc(s.nodes, func(a, b Node) int { return cmp.Compare(a.Member.GetName(), b.Member.GetName()) })
 	if clock := s.status.GetClock(); clock.GetKnown() {
-		if skew := time.Until(clock.GetTime().AsTime()); skew.Abs() > cfg.Timeout { // less may be the poll's own delay
+		if skew := time.Until(clock.GetTime().AsTime()); skew.Abs() > cfg.timeout { // less may be the poll's own delay
 			s.skew = skew
 		}
 	}
+	s.health = s.judge(cfg.cluster)
+	return s
+}
+
+// judge returns the verdict of "keyquorum status", or else what to do if no node has returned its status.
+func (s *snapshot) judge(c *cli.Cluster) Health {
+	advice := "no node answers: check that one runs, and start the console with its --addr and your --config"
 	switch {
 	case s.status != nil:
-		s.health = cfg.Rules.Conclude(s.status, s.nodes)
+		return s.diagnose()
 	case isDenied(s.statusErr):
-		s.health = Health{Level: Unknown, Verdict: problemOf(s.statusErr, "The cluster's health", identity.Operator).Text}
-	default:
-		s.health = Health{Level: Bad, Verdict: cfg.Rules.Unanswered(s.statusErr), Warnings: []string{reasonOf(s.statusErr)}}
+		return Health{Level: Unknown, Verdict: problemOf(s.statusErr, "The cluster's health", identity.Operator).Text}
+	case admin.RefusedToken(c, s.statusErr):
+		advice = admin.TokenWithoutQuorum
+	case errors.Is(s.statusErr, rpcclient.ErrUnauthenticated):
+		advice = "the nodes do not accept the credential: start the console with --config DIR/operator/client.yaml"
 	}
-	return s
+	return Health{Bad, advice, []string{reasonOf(s.statusErr)}}
+}
+
+func (s *snapshot) diagnose() Health {
+	var members []admin.MemberStatus
+	for _, n := range s.nodes {
+		members = append(members, admin.MemberStatus{Member: n.Member, Status: n.Status})
+	}
+	verdict, warnings, state := admin.Diagnose(s.status, members)
+	switch {
+	case state == nil:
+		return Health{Good, strings.TrimPrefix(verdict, "healthy: "), warnings}
+	case errors.Is(state, cli.ErrUnsettled):
+		return Health{Bad, verdict, warnings}
+	}
+	return Health{Warning, verdict, warnings}
 }
 
 // now returns the cluster's time, as far as it is known.

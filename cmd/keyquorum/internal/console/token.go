@@ -95,7 +95,7 @@ func (p *tokenPage) explainRefresh(v *visit, refresh token.Refresh) {
 	}
 	p.Verdict, p.Level, p.Why = "Invalid", Bad, "It is a refresh token whose session has ended, or never existed here."
 	p.Ends = new(search(v.r.Context(), v.cluster, query{
-		filter: ending{userHistory: historyOf(p.User), session: p.Session}, limit: historyRecords,
+		filter: ending{userHistory: userHistory{p.User}, session: p.Session}, limit: historyRecords,
 	}))
 }
 
@@ -139,7 +139,7 @@ func (p *tokenPage) verify(v *visit, raw, audience string) {
 	}
 	if res.GetReason() == v1.VerifyResponse_KEY_NOT_FOUND {
 		p.Ends = new(search(v.r.Context(), v.cluster, query{
-			filter: ending{historyOf(p.User), p.Session, p.Content.KeyID, p.Content.IssuedAt}, limit: historyRecords,
+			filter: ending{userHistory{p.User}, p.Session, p.Content.KeyID, p.Content.IssuedAt}, limit: historyRecords,
 		}))
 	}
 }

@@ -1,5 +1,0 @@
-//go:build !unix
-
-package main
-
-func fileLimit() (files uint64, known bool) { return 0, false }

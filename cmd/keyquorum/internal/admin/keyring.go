@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/seal"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// Keyring has the commands for the master keyring.
+type Keyring struct {
+	Show   MasterKeys           `cmd:"" name:" " default:"withargs" hidden:""`
+	Init   keyringInitCommand   `cmd:"" example:"keyring init keyring" help:"Make the master keyring of a new cluster. Each node needs a copy. If it is lost, all keys are lost."`
+	Rotate keyringRotateCommand `cmd:"" example:"keyring rotate cluster/root/keyring --wait" help:"Add a new master key. Then copy the file to each node, which loads it by itself. Once all have the key, all sessions' keys are sealed again under it."`
+	Drop   keyringDropCommand   `cmd:"" example:"keyring drop cluster/root/keyring --master-key 2779471905" help:"Stop using a master key. It is removed from the cluster and from the file; then copy the file to each node. This is refused while a session's key is sealed under it. Older copies of the file can still decrypt old logs and backups."`
+}
+
+type keyringInitCommand struct {
+	File      string `arg:"" help:"The file to make."`
+	IfMissing bool   `percall:"" help:"Keep an existing keyring."`
+
+	cli.Format
+}
+
+func (c *keyringInitCommand) Run(ctx context.Context, s *cli.Session) error {
+	store, err := cli.OpenKeyring("FILE", c.File)
+	if err != nil {
+		return err
+	}
+	err = store.Init(ctx)
+	made := err == nil
+	if errors.Is(err, fs.ErrExist) {
+		if !c.IfMissing {
+			return fmt.Errorf("%s already exists and was not changed: a cluster may need it", c.File)
+		}
+		_, err = store.Load(ctx) // it has to be a keyring that a node would accept
+	}
+	return s.Answer(map[string]any{"keyring": c.File, "made": made}, err, func(out *cli.Printer) {
+		if !made {
+			out.Printf("There is a keyring at %s already. It was not changed.\n", c.File)
+			return
+		}
+		out.Printf("Wrote the master keyring to %s, readable by its owner only.\n\n%s\n", c.File, out.Paint(cli.Bold, "Back this file up now."))
+		out.Paragraph("It encrypts all users' keys: if it is lost, every key is lost, and no token can be verified. Whoever has it can read every key. Each node needs a copy.")
+	})
+}
+
+type keyringDropCommand struct {
+	Keyring   string `arg:"" help:"The keyring's file."`
+	MasterKey uint32 `required:"" percall:"" placeholder:"ID" help:"The master key's id, as \"keyquorum keyring\" shows it."`
+
+	cli.Cluster
+}
+
+func (c *keyringDropCommand) Run(ctx context.Context, s *cli.Session) error {
+	store, err := cli.OpenKeyring("KEYRING", c.Keyring)
+	if err != nil {
+		return err
+	}
+	if ring, err := store.Load(ctx); err != nil {
+		return err
+	} else if !ring.Has(c.MasterKey) {
+		return fmt.Errorf("%s: %w", c.Keyring, seal.ErrNoSuchKey)
+	}
+	status, err := c.Client.KeyringStatus(ctx)
+	if err != nil {
+		return err
+	}
+	var primary uint32
+	for _, k := range status.GetMasterKeys() {
+		if k.GetState() == v1.MasterKey_PRIMARY {
+			primary = k.GetId()
+		}
+	}
+	if primary == 0 {
+		return fmt.Errorf("%w: there is no primary master key", cli.ErrBadAnswer)
+	}
+	res, err := c.Client.RetireMasterKey(ctx, &v1.RetireMasterKeyRequest{MasterKey: c.MasterKey})
+	if err == nil {
+		err = store.Drop(ctx, c.MasterKey, primary)
+	}
+	return s.Answer(res, err, func(out *cli.Printer) {
+		out.Printf("Dropped master key %d from %s.\n", c.MasterKey, c.Keyring)
+		out.Printf("Copy the file to each node, which then drops the key by itself.\n")
+	})
+}

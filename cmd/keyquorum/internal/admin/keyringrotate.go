@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+type keyringRotateCommand struct {
+	Keyring string `arg:"" help:"The keyring's file."`
+	Wait    bool   `percall:"" help:"Show the progress until all keys are sealed under the new master key."`
+
+	cli.Cluster
+}
+
+func (c *keyringRotateCommand) Run(ctx context.Context, s *cli.Session) error {
+	store, err := cli.OpenKeyring("KEYRING", c.Keyring)
+	if err != nil {
+		return err
+	}
+	id, err := store.Rotate(ctx)
+	if err != nil {
+		return err
+	}
+	if !s.JSON {
+		s.Out.Printf("Added master key %d to %s.\n\n%s\n", id, c.Keyring, s.Out.Paint(cli.Bold, "Back this file up now."))
+		s.Out.Paragraph("Then copy it to each node. The nodes load the key by themselves, and use it once all of them have it: see \"keyquorum keyring\".")
+	}
+	key := &v1.MasterKey{Id: id, State: v1.MasterKey_NEXT}
+	if c.Wait {
+		key, err = c.await(ctx, s, id)
+	} else {
+		s.Offline("without --wait: only the file is changed")
+	}
+	return s.Answer(key, err, func(out *cli.Printer) {
+		if c.Wait {
+			out.Printf("\nAll keys are sealed under master key %d. Remove the older ones with \"keyquorum keyring drop\".\n", id)
+		}
+	})
+}
+
+// await waits until the master key is the primary one and nothing is sealed under another one. It prints the progress when it changes.
+func (c *keyringRotateCommand) await(ctx context.Context, s *cli.Session, id uint32) (*v1.MasterKey, error) {
+	for printed := ""; ; {
+		status, err := c.Client.KeyringStatus(ctx)
+		key := masterKeyOf(status, id)
+		progress := "held by " + holders(status, key)
+		switch {
+		case cli.IsAny(err, rpcclient.ErrUnavailable, rpcclient.ErrDeadlineExceeded):
+			progress = "no node answers"
+		case err != nil:
+			return nil, err
+		case key.GetState() == v1.MasterKey_OLDER, key.GetState() == v1.MasterKey_RETIRED: // UNUSED: the leader lacks it
+			return nil, fmt.Errorf("master key %d is already %s", id, stateName(key.GetState()))
+		case key.GetState() == v1.MasterKey_PRIMARY && status.GetKeysToRewrap() == 0:
+			return key, nil
+		case key.GetState() == v1.MasterKey_PRIMARY:
+			keys, left := status.GetKeys(), status.GetKeysToRewrap()
+			progress = fmt.Sprintf("sealed again: %d of %d keys", keys-min(keys, left), keys)
+		}
+		if progress != printed {
+			s.Err.Printf("%s\n", progress)
+			printed = progress
+		}
+		if err := cli.Sleep(ctx, time.Second); err != nil {
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
+)
+
+// Sleep waits for d. If ctx ends before, it returns the error of ctx.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Poll calls done until it returns true or ctx ends.
+func Poll(ctx context.Context, what string, done func() (bool, error)) error {
+	for {
+		yes, err := done()
+		if yes {
+			return nil
+		}
+		if ended := Sleep(ctx, 5*time.Millisecond); ended != nil {
+			return errors.Join(fmt.Errorf("timeout while waiting for %s: %w", what, ended), err)
+		}
+	}
+}
+
+// RetryPause is the time between two attempts to reach a node.
+const RetryPause = 200 * time.Millisecond
+
+// ErrNotReady is an error after which Persist tries again.
+var ErrNotReady = errors.New("not ready yet")
+
+// Persist calls try again after temporary errors, until waiting ends.
+func Persist(waiting context.Context, try func() error) error {
+	for {
+		err := try()
+		if !IsAny(err, rpcclient.ErrUnavailable, rpcclient.ErrDeadlineExceeded, rpcclient.ErrOutcomeUnknown, ErrNotReady) || Sleep(waiting, RetryPause) != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/plainfile"
+)
+
+// Command is "keyquorum console".
+type Command struct {
+	Listen string `percall:"" form:"hostport" default:"127.0.0.1:0" placeholder:"HOST:PORT" help:"A loopback address. Port 0 for any free port."`
+	cli.Cluster
+}
+
+func (c *Command) Check() []string {
+	if !cli.IsLoopback(c.Listen) {
+		return []string{"--listen: the console has no TLS and acts with your credential: use a loopback address, " +
+			"and an SSH tunnel from other machines"}
+	}
+	return nil
+}
+
+func (c *Command) Run(ctx context.Context, s *cli.Session) error {
+	page, err := Listen(c.Listen, &c.Cluster)
+	if err != nil {
+		return fmt.Errorf("--listen: %w (for any free port, leave it out)", err)
+	}
+	_ = s.Answer(map[string]string{"url": page.Link()}, nil, func(out *cli.Printer) { // s.Out remembers the error
+		out.Printf("%s\n\nOpen this link in a browser on this machine. Keep it secret: it gives access\n"+
+			"with your credential. Stop the console with Ctrl-C.\n", page.Link())
+	})
+	return page.Run(ctx)
+}
+
+// expiriesIn returns when the certificates in a file expire. The client has reported any error in the file.
+func expiriesIn(path, kind, remedy string) (all []Expiry) {
+	if path == "" {
+		return nil
+	}
+	text, _ := plainfile.Read(path, cli.MaxInput, nil)
+	chain, _ := certs.ParseCertificates(text)
+	for _, cert := range chain {
+		name := cmp.Or(cert.Subject.CommonName, path)
+		all = append(all, Expiry{Kind: kind, Name: name, At: cert.NotAfter, Remedy: remedy})
+	}
+	return all
+}

@@ -1,0 +1,152 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"regexp"
+	"runtime"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
+	"github.com/keyquorum/keyquorum/internal/plainfile"
+)
+
+// Command verifies tokens for proxies and frameworks.
+type Command struct {
+	Listen               string `default:"127.0.0.1:7480" placeholder:"ADDRESS" help:"A loopback address, or unix:PATH for a socket."`
+	ListenBeyondLoopback bool   `help:"Allow any --listen address. There is no TLS: whoever can read or change the traffic can act as any user."`
+	ProbeListen          string `form:"hostport" unless:"data-dir" placeholder:"HOST:PORT" help:"Another address, for /livez, /readyz and /metrics only."`
+
+	RuleFlags
+
+	URLFrom    string   `name:"url-from" oneof:"path,x-forwarded-uri,x-original-url" placeholder:"SOURCE" help:"Where the proxy puts the URL: path, x-forwarded-uri or x-original-url. Public and optional pages need it."`
+	MethodFrom string   `oneof:"request,x-forwarded-method,x-original-method" placeholder:"SOURCE" help:"Where the proxy puts the method: request, x-forwarded-method or x-original-method. Rules with methods need it."`
+	CORSOrigin []string `name:"cors-origin" placeholder:"ORIGIN" help:"A site whose scripts may send requests as the user, such as https://app.example.com. Can be repeated."`
+
+	CookieDomain   string `placeholder:"DOMAIN" help:"The cookie's Domain, if subdomains share it."`
+	CookiePath     string `placeholder:"PATH" help:"The cookie's Path, if it is not /."`
+	CookieSameSite string `default:"lax" oneof:"lax,strict,none" placeholder:"MODE" help:"The cookie's SameSite: lax, strict or none."`
+
+	Refresh       bool `help:"Refresh cookies at /auth, and tokens at /token. Needs the role refresher."`
+	PublicRefresh bool `help:"Like --refresh, and /token and /revoke take refresh tokens without a password."`
+	MaxWatches    int  `default:"10000" placeholder:"N" help:"How many requests to /watch can be open."`
+
+	SecretFile  string `placeholder:"FILE" help:"A password for the callers of /introspect, /revoke and /token, which are off without it."`
+	OAuthIssuer string `name:"oauth-issuer" placeholder:"URL" help:"The gateway's URL in its OAuth metadata, if callers reach it through a proxy."`
+	Region      string `placeholder:"NAME" help:"The gateway's region. Nodes there are preferred."`
+
+	cli.Cluster
+
+	origins []string
+	secret  []byte
+}
+
+var issuerURL = regexp.MustCompile(`^https?://[^/?#@\s]+(/[^?#\s]*)?$`)
+
+func (c *Command) Check() []string {
+	faults := c.loadRules()
+	for _, text := range c.CORSOrigin {
+		origin, err := ParseOrigin(text)
+		if err != nil {
+			faults = append(faults, "--cors-origin: "+err.Error())
+		}
+		c.origins = append(c.origins, origin)
+	}
+	if c.SecretFile != "" {
+		if err := c.readSecret(); err != nil {
+			faults = append(faults, "--secret-file: "+err.Error())
+		}
+	}
+	if c.OAuthIssuer != "" && (c.SecretFile == "" && !c.PublicRefresh || !issuerURL.MatchString(c.OAuthIssuer)) {
+		faults = append(faults,
+			"--oauth-issuer: needs --secret-file or --public-refresh, and a URL like https://auth.example.com")
+	}
+	if c.Refresh = c.Refresh || c.PublicRefresh; c.Refresh && c.Timeout > time.Minute {
+		faults = append(faults, "--timeout: use at most 1m with --refresh, as a late refresh token can end its session")
+	}
+	if c.MaxWatches < 1 {
+		faults = append(faults, "--max-watches: must be at least 1")
+	}
+	return faults
+}
+
+func (c *Command) readSecret() error {
+	text, err := plainfile.Read(c.SecretFile, cli.MaxInput, plainfile.PrivateToGroup)
+	if c.secret = bytes.TrimSpace(text); err == nil && len(c.secret) < 16 {
+		return errors.New("needs at least 16 characters")
+	}
+	return err
+}
+
+var (
+	sameSiteModes = map[string]http.SameSite{
+		"lax": http.SameSiteLaxMode, "strict": http.SameSiteStrictMode, "none": http.SameSiteNoneMode,
+	}
+	// cookieFlags renames the fields in the client's errors.
+	cookieFlags = strings.NewReplacer("CookieName", "--cookie-name", "CookieDomain", "--cookie-domain",
+		"CookiePath", "--cookie-path", "CookieSameSite", "--cookie-same-site")
+)
+
+func (c *Command) Run(ctx context.Context, s *cli.Session) error {
+	// The proxy needs the others, and with fewer processors each request takes less time.
+	if _, isSet := s.Env("GOMAXPROCS"); !isSet {
+		runtime.GOMAXPROCS(max(1, runtime.GOMAXPROCS(0)/4))
+	}
+	log := slog.New(slog.NewTextHandler(s.Err, nil))
+	if s.JSON {
+		log = slog.New(slog.NewJSONHandler(s.Err, nil))
+	}
+	cfg := c.Config()
+	cfg.Region, cfg.Audience, cfg.CookieName = c.Region, c.Audience, c.CookieName
+	cfg.CookieDomain, cfg.CookiePath, cfg.CookieSameSite = c.CookieDomain, c.CookiePath, sameSiteModes[c.CookieSameSite]
+	g, err := New(Config{
+		Client: cfg, Nodes: c.Client, Rules: c.set, Origins: c.origins, Timeout: c.Timeout, Log: log,
+		URLFrom: URLSource(c.URLFrom), MethodFrom: MethodSource(c.MethodFrom),
+		Secret: c.secret, OAuthIssuer: c.OAuthIssuer, AnyHost: c.ListenBeyondLoopback,
+		Refresh: c.Refresh, PublicRefresh: c.PublicRefresh, MaxWatches: c.MaxWatches,
+	})
+	if err != nil {
+		return cli.Usagef("%s", cookieFlags.Replace(err.Error()))
+	}
+	defer g.Close()
+	return c.serve(ctx, g, log)
+}
+
+func (c *Command) serve(ctx context.Context, g *Gateway, log *slog.Logger) error {
+	listener, err := c.listen(ctx)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	tasks, ctx := errgroup.WithContext(ctx)
+	started := log.With("at", listener.Addr().String(), "rules", len(c.set.Rules))
+	if c.ProbeListen != "" {
+		probes, err := net.Listen("tcp", c.ProbeListen)
+		if err != nil {
+			return fmt.Errorf("--probe-listen: %w", err)
+		}
+		started = started.With("probes", probes.Addr().String())
+		tasks.Go(func() error { return serveGateway(ctx, probes, http.HandlerFunc(g.ServeProbes), log) })
+	}
+	started.Info("the gateway answers")
+	if c.ListenBeyondLoopback {
+		log.Warn("keep the gateway's network private", "risk", beyondLoopbackRisk)
+	}
+	if bytes.ContainsAny(c.secret, "\r\n") {
+		log.Warn("--secret-file has several lines: all of them together are the password")
+	}
+	g.LogWarnings()
+	tasks.Go(func() error { return serveGateway(ctx, listener, g, log) })
+	rules.Watch(ctx, c.files, g)
+	g.Drain()
+	return tasks.Wait()
+}

@@ -1,0 +1,184 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/run"
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/gcpolicy"
+	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/rpc"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// Start combines setup, serve and init for one node. Each step can be repeated after a crash.
+type Start struct {
+	Dir string `arg:"" help:"The folder for keys, settings and data. On the first run it must be new or empty."`
+	admin.SettingsArgs
+
+	Host     []string `percall:"" placeholder:"HOST" help:"The names and addresses at which other machines reach this one; the node then listens on all interfaces. Default: as in the last run, or else 127.0.0.1."`
+	Port     string   `percall:"" nonempty:"" placeholder:"7400" help:"The port for requests. Raft, gossip and probes use the next three. Default: as in the last run, or else 7400."`
+	LogLevel string   `oneof:"debug,info,warn,error" placeholder:"info" help:"What to log: debug (all), info, warn or error."`
+	cli.Format
+
+	port int // 0 without --port
+	log  *slog.Logger
+}
+
+// startActor is the actor in the audit records of what start does.
+const startActor = "start"
+
+func (c *Start) Check() []string {
+	faults := c.SettingsArgs.Check()
+	if c.Dir == "" {
+		faults = append(faults, "DIR: must not be empty")
+	}
+	for i, host := range c.Host {
+		c.Host[i] = cli.BareHost(host)
+		if err := certs.CheckHost(c.Host[i]); err != nil {
+			faults = append(faults, "--host: "+err.Error())
+		}
+	}
+	if c.Port != "" {
+		var err error
+		if c.port, err = parseFirstPort(c.Port); err != nil {
+			faults = append(faults, "--port: "+err.Error())
+		}
+	}
+	return faults
+}
+
+func (c *Start) Run(ctx context.Context, s *cli.Session) (err error) {
+	c.WarnOfReplaced(s)
+	if c.Dir, err = filepath.Abs(c.Dir); err != nil {
+		return err
+	}
+	if _, err := quoteVariable(c.Dir); err != nil {
+		return cli.Usagef("DIR: %v: name another folder", err)
+	}
+	dir, err := lockStartDir(c.Dir)
+	if err != nil {
+		return err
+	}
+	defer dir.lock.Close()
+	if err := dir.prepare(ctx, c.Host, c.port); err != nil {
+		return err
+	}
+	serve, err := c.readSettings(s, dir.in(firstNode, serveSettings))
+	if err != nil {
+		return err
+	}
+	c.log = serve.Logger(s.Err)
+	defer gcpolicy.Start(c.log)()
+	dir.renew(c.log) // also if the data is lost: the recovery needs valid certificates
+	if err := dir.checkIntact(serve); err != nil {
+		return err
+	}
+	m, err := serve.Open(ctx, s, c.log)
+	if isListenError(err) {
+		return fmt.Errorf("%w: choose other ports with --port", err)
+	} else if err != nil {
+		return err
+	}
+	return run.Beside(rpc.WithOrigin(ctx, fsm.Origin{Actor: startActor}),
+		func(ctx context.Context) error { return run.Server(ctx, m, c.log) },
+		func(ctx context.Context) error { return dir.keepRenewing(ctx, c.log) },
+		func(ctx context.Context) error { return c.bootstrap(ctx, s, dir, m) })
+}
+
+// readSettings reads the node's settings file. It ignores the environment, which often has a client's credentials.
+func (c *Start) readSettings(s *cli.Session, path string) (*run.Serve, error) {
+	args := []string{"serve", "--config", path}
+	if c.JSON {
+		args = append(args, "--json")
+	}
+	if c.LogLevel != "" {
+		args = append(args, "--log-level", c.LogLevel)
+	}
+	quiet := []string{"TLS_CA", "TLS_CERT", "TLS_KEY"}
+	command, err := s.ParseAnother(func(name string) (string, bool) {
+		setting := strings.TrimPrefix(name, "KEYQUORUM_")
+		if value, _ := s.Env(name); value != "" && setting != "JSON" && !slices.Contains(quiet, setting) {
+			s.Warnf("%s: ignored: start reads the node's settings from %s", name, path)
+			quiet = append(quiet, setting)
+		}
+		return "", false
+	}, args...)
+	serve, _ := command.(*run.Serve) // nil after an error
+	return serve, err
+}
+
+// bootstrap founds the cluster on the first run, provides the application's credential, and reports readiness.
+func (c *Start) bootstrap(ctx context.Context, s *cli.Session, dir *startDir, m *server.Server) error {
+	first, founded := !dir.established(), false
+	if first {
+		if c.Given.WantedVoters == nil {
+			c.Given.WantedVoters = new(uint32(1))
+		}
+		res, err := m.Services.Cluster.Init(ctx, &v1.InitRequest{Settings: &c.Given})
+		if err != nil {
+			return fmt.Errorf("found the cluster: %w", err)
+		}
+		founded = !res.GetAlreadyFounded()
+	}
+	if !founded && len(c.Settings) > 0 {
+		c.log.Warn(`settings have no effect on an existing cluster: use "keyquorum settings"`, "ignored", c.Settings)
+	}
+	if err := run.AwaitReady(ctx, m.Node); err != nil {
+		return err
+	}
+	cluster := m.View().ClusterID()
+	err := dir.provideCredential(ctx, m.Node)
+	if err == nil {
+		err = dir.recordCluster(cluster)
+	}
+	if err != nil && first {
+		return err
+	} else if err != nil { // other callers still need the node
+		c.log.Warn("the node is ready, but its folder needs attention", "error", err)
+	}
+	answer := startAnswer{
+		ClusterID: cluster, Addr: m.RPCAddress, Dir: c.Dir,
+		Env: dir.in(appEnvFile), Config: dir.in(operatorFolder, clientFile),
+	}
+	return s.Answer(answer, nil, answer.print)
+}
+
+type startAnswer struct {
+	ClusterID string `json:"clusterId"`
+	Addr      string `json:"addr"`
+	Dir       string `json:"dir"`
+	Env       string `json:"env"`
+	Config    string `json:"config"`
+}
+
+// print writes only once, so that a reader may close the pipe after the first line.
+func (a startAnswer) print(out *cli.Printer) {
+	env, _ := quoteVariable(a.Env) // Run has checked the folder's name
+	config, _ := quoteVariable(a.Config)
+	out.Printf(`Keyquorum is ready at %[1]s, in cluster %[2]s.
+
+Give your application the variables in %[3]s. To try them in a shell:
+  (set -a; . %[3]s; %[4]s issue ada)
+To manage the cluster:
+  %[4]s status --config %[5]s
+
+Keep %[6]s secret: it has the keyring and the CA's key.
+Back it up without n1/data: see docs/operating/backup.md.
+`, a.Addr, a.ClusterID, env, cli.Invoked(), config, a.Dir)
+}
+
+func isListenError(err error) bool {
+	op, is := errors.AsType[*net.OpError](err)
+	return is && op.Op == "listen"
+}

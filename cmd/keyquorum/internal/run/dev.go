@@ -1,0 +1,83 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/console"
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/server/memnode"
+	"github.com/keyquorum/keyquorum/node"
+	"github.com/keyquorum/keyquorum/node/timing"
+	"github.com/keyquorum/keyquorum/rpc"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+)
+
+// Dev runs one node in memory.
+type Dev struct {
+	cli.Format
+
+	Listen string `form:"hostport" default:"127.0.0.1:7400" placeholder:"HOST:PORT" help:"A loopback address. Port 0 for any free port."`
+}
+
+// devTiming is short, as there are no other voters to wait for.
+var devTiming = timing.Timing{Heartbeat: 20 * time.Millisecond, Lease: 10 * time.Millisecond, Drain: 2 * time.Second}
+
+func (c *Dev) Run(ctx context.Context, s *cli.Session) error {
+	if !cli.IsLoopback(c.Listen) {
+		return cli.Usagef("--listen: other machines can reach %s, and there is no access control: "+
+			"use a loopback address such as 127.0.0.1:7400", c.Listen)
+	}
+	keyring, err := seal.NewKeyring()
+	if err != nil {
+		return err
+	}
+	listener, err := net.Listen("tcp", c.Listen)
+	if err != nil {
+		return fmt.Errorf("listen: %w (for any free port: --listen 127.0.0.1:0)", err)
+	}
+	n, err := memnode.New("dev").Open(node.Config{RPCListener: listener, Version: s.Version, Keyring: keyring, Timing: devTiming})
+	if err != nil {
+		return err
+	}
+	return Beside(ctx, n.Run, func(ctx context.Context) error { return foundAndShow(ctx, s, n, "http://"+listener.Addr().String()) })
+}
+
+// foundAndShow founds a cluster of one node, prints the greeting, and serves the console until ctx ends.
+func foundAndShow(ctx context.Context, s *cli.Session, n *node.Node, url string) error {
+	if _, err := n.Services.Cluster.Init(rpc.WithOrigin(ctx, fsm.Origin{Actor: "dev"}), &v1.InitRequest{}); err != nil {
+		return fmt.Errorf("found the cluster of one: %w", err)
+	}
+	if err := AwaitReady(ctx, n); err != nil {
+		return err
+	}
+	own := cli.Connection{Addr: []string{url}, Timeout: time.Minute} // there is no other node to ask instead
+	page, err := console.Listen("127.0.0.1:0", &cli.Cluster{Connection: own})
+	if err != nil {
+		return fmt.Errorf("listen for the console: %w", err)
+	}
+	answer := map[string]string{"url": url, "console": page.Link()}
+	_ = s.Answer(answer, nil, func(out *cli.Printer) { greet(out, url, page.Link()) }) // s.Out remembers the error
+	return page.Run(ctx)
+}
+
+// greet prints the node's URL, alone on the first line for scripts, and what to try. It writes only once, so that nothing fails if the
+// reader closes the pipe after the first line, as head does.
+func greet(out *cli.Printer, url, link string) {
+	out.Printf(`%s
+
+A Keyquorum node in memory, for trying things out. Every program on this machine can use it.
+Issue a token:
+
+  curl -s %[1]s/keyquorum.v1.TokenService/Issue -H 'Content-Type: application/json' -d '{"user": "ada"}'
+
+or: keyquorum issue ada --addr %[1]s
+
+See it in the console: %[2]s
+Stop it with Ctrl-C.
+`, url, link)
+}

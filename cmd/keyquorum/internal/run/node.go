@@ -1,0 +1,48 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/node"
+)
+
+// Server runs an opened node until ctx ends.
+func Server(ctx context.Context, m *server.Server, log *slog.Logger) error {
+	err := m.Run(ctx)
+	if err == nil {
+		log.Info("stopped gracefully")
+	}
+	return err
+}
+
+// Beside runs a node, and tasks beside it, until the node ends. A task that fails before then stops the node.
+func Beside(ctx context.Context, runNode func(context.Context) error, tasks ...func(context.Context) error) error {
+	ctx, stop := context.WithCancel(ctx)
+	var all errgroup.Group
+	for _, task := range tasks {
+		all.Go(func() error {
+			if err := task(ctx); err != nil && ctx.Err() == nil {
+				stop()
+				return err
+			}
+			return nil
+		})
+	}
+	err := runNode(ctx)
+	stop()
+	return errors.Join(err, all.Wait())
+}
+
+// AwaitReady waits until the node is ready.
+func AwaitReady(ctx context.Context, n *node.Node) error {
+	return cli.Poll(ctx, "the node to be ready", func() (bool, error) {
+		err := n.Ready()
+		return err == nil, err
+	})
+}
