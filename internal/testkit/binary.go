@@ -11,8 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/keyquorum/keyquorum/internal/filelock"
 )
 
 // Root returns the absolute path of a file or folder of the repository, or without a name that of the repository.
@@ -41,24 +39,28 @@ func Binary(t testing.TB) string {
 }
 
 var binary = sync.OnceValues(func() (string, error) {
-	settings, err := goCommand("env", "GOCACHE", "GOFLAGS", "CGO_ENABLED")
+	building, err := lock("binary", exclusive)
 	if err != nil {
 		return "", err
 	}
-	cache, _, _ := strings.Cut(settings, "\n")
-	dir := filepath.Join(cache, "keyquorum", fmt.Sprintf("%.8x", sha256.Sum256([]byte(root+settings))))
-	if err := errors.Join(os.MkdirAll(dir, 0o750), noteSources()); err != nil {
-		return "", err
-	}
-	lock, err := os.Create(filepath.Join(dir, "lock")) //nolint:gosec // G304: in Go's own cache
-	if err != nil {
-		return "", err
-	}
-	defer lock.Close()
-	Within(10*Timeout, func() bool { return !errors.Is(filelock.Lock(lock), filelock.ErrInUse) })
-	_, err = goCommand("build", "-o", dir, "./cmd/keyquorum")
-	return filepath.Join(dir, "keyquorum"), err
+	defer building.Close()
+	// make and a plain go test compile with different settings. Neither replaces the binary that the other is running.
+	path := filepath.Join(filepath.Dir(building.Name()), digest(os.Getenv("GOFLAGS")+os.Getenv("CGO_ENABLED")), "keyquorum")
+	_, err = goCommand("build", "-o", path, "./cmd/keyquorum")
+	return path, errors.Join(err, noteSources())
 })
+
+// sharedDir is the folder that the test processes of this checkout share.
+var sharedDir = sync.OnceValues(func() (string, error) {
+	cache, err := goCommand("env", "GOCACHE")
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(strings.TrimSpace(cache), "keyquorum", digest(root))
+	return dir, os.MkdirAll(dir, 0o750)
+})
+
+func digest(text string) string { return fmt.Sprintf("%.8x", sha256.Sum256([]byte(text))) }
 
 func goCommand(args ...string) (string, error) {
 	cmd := exec.Command("go", args...) //nolint:noctx,gosec // it ends with the build; the arguments are ours

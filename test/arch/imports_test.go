@@ -44,7 +44,7 @@ var layers = []layer{
 		"internal/compat/oldapi", append([]string{"internal/compat/oldapi", "rpc/gen", "rpc/jsoncodec"}, leaves...),
 		"it only translates messages, so an old route cannot bypass roles, limits or the audit",
 	},
-	{"internal/testkit", []string{"internal/filelock"}, "the tests of every package import it"},
+	{"internal/testkit", nil, "the tests of every package import it"},
 	{"internal/oldnode", []string{"rpc/gen"}, "both clients and forwarding nodes use it"},
 	{
 		"rpc/gen",
