@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/cluster"
 	"github.com/keyquorum/keyquorum/test/internal/browsers"
 )
@@ -15,7 +16,7 @@ import (
 // minute. Three browsers in four are never robbed, so nothing excuses their logout.
 func TestBrowsersStayLoggedInAndCopiesStop(t *testing.T) {
 	n, length, refreshes := 200, 90*time.Second, 200
-	if *full {
+	if testkit.ByLevel(false, false, true) {
 		n, length, refreshes = 2000, 30*time.Minute, 100_000
 	}
 	in(t, func(t *testing.T) {

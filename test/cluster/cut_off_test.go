@@ -11,7 +11,6 @@ import (
 // TestWhatACutOffMemberCostsRevocations repeatedly cuts off one follower of five members. It measures a revocation directly
 // after that, and a second one. It prints the times with -v.
 func TestWhatACutOffMemberCostsRevocations(t *testing.T) {
-	skipUnlessFull(t)
 	in(t, func(t *testing.T) {
 		c := cluster.New(t, 5, cluster.Options{})
 		revoke := func(expired uint32) time.Duration {

@@ -191,7 +191,6 @@ var layouts = []layout{
 // TestWhatDistanceCosts measures requests in virtual time, in which only the network takes time. With -v it prints the table of
 // docs/operating/regions.md.
 func TestWhatDistanceCosts(t *testing.T) {
-	skipUnlessFull(t)
 	var table strings.Builder
 	table.WriteString("| layout | leader | from | Issue | log in, first page | Revoke | BOUNDED | LINEARIZABLE | STALE_OK |\n|---|---|---|---|---|---|---|---|---|\n")
 	for _, l := range layouts {
@@ -236,7 +235,6 @@ func inMillis(d time.Duration) string { return fmt.Sprintf("%d ms", d.Millisecon
 // TestWhatLosingTheLeadersRegionCosts repeatedly cuts off the leader's region, and measures how long the other regions cannot
 // write. It prints the times with -v.
 func TestWhatLosingTheLeadersRegionCosts(t *testing.T) {
-	skipUnlessFull(t)
 	for name, timing := range map[string]timing.Timing{"lan": timing.LAN(), "wan": timing.WAN()} {
 		t.Run(name, func(t *testing.T) {
 			in(t, func(t *testing.T) {

@@ -61,7 +61,6 @@ func idle(t *testing.T, size int, staleness time.Duration) idling {
 // on the bound S. With S = 5 s there are four times as many as with S = 20 s, so the difference between the two is three
 // quarters of their cost at 5 s. With -v, the test also measures 27 members, and prints a table.
 func TestWhatStayingFreshCosts(t *testing.T) {
-	skipUnlessFull(t)
 	var table strings.Builder
 	table.WriteString("| members | S | ticks/s | a follower sends, messages/s, B/s | the leader, messages/s, B/s |\n|---|---|---|---|---|\n")
 	sizes := []int{3, 9}

@@ -3,9 +3,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
@@ -22,30 +20,6 @@ const (
 	expired     = v1.VerifyResponse_EXPIRED
 	keyNotFound = v1.VerifyResponse_KEY_NOT_FOUND
 )
-
-// in runs a test in a synctest bubble.
-func in(t *testing.T, test func(*testing.T)) {
-	t.Helper()
-	synctest.Test(t, test)
-}
-
-var full = flag.Bool("full", false, "run the long tests, and all rounds of the others")
-
-// skipUnlessFull skips a test that measures costs or simulates many minutes.
-func skipUnlessFull(t *testing.T) {
-	t.Helper()
-	if !*full {
-		t.Skip("it takes long: set -full, or run `make cluster-test`")
-	}
-}
-
-// repeats returns how many rounds a test runs: all with -full, and otherwise a tenth.
-func repeats(all int) int {
-	if *full {
-		return all
-	}
-	return all / 10
-}
 
 func TestEveryNodeIssuesAndVerifies(t *testing.T) {
 	in(t, func(t *testing.T) {

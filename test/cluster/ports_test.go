@@ -67,7 +67,6 @@ func (f portFault) begin(c *cluster.Cluster, m *cluster.Member, blocked *atomic.
 // Whatever happens to one port of one member, the other two continue: they verify without interruption, and write again after
 // at most 5 s.
 func TestAMajoritySurvivesTheFaultsOfOnePort(t *testing.T) {
-	skipUnlessFull(t)
 	for _, f := range portFaults() {
 		t.Run(f.String(), func(t *testing.T) {
 			in(t, func(t *testing.T) {

@@ -161,7 +161,6 @@ func TestAnOperatorSetsTheTimeThatAFounderHadWrong(t *testing.T) {
 
 // While the leader waits for a node that is cut off, it dies, all nodes restart, or the clocks jump again.
 func TestSettingTheTimeCanBeInterrupted(t *testing.T) {
-	skipUnlessFull(t)
 	for _, what := range []string{"leader dies", "all restart", "clocks jump again"} {
 		t.Run(what, func(t *testing.T) {
 			in(t, func(t *testing.T) {

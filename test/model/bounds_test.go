@@ -1,6 +1,8 @@
 package model
 
-import "github.com/keyquorum/keyquorum/test/model/explore"
+import (
+	"github.com/keyquorum/keyquorum/internal/testkit"
+)
 
 func designed() []Bounds {
 	all := []Bounds{
@@ -11,7 +13,7 @@ func designed() []Bounds {
 	switch {
 	case deep:
 		return apply(all, deepened)
-	case explore.Raced:
+	case testkit.Quick():
 		return apply(all, lightened)
 	default:
 		return all
@@ -33,7 +35,7 @@ func deepened(x Bounds) Bounds {
 	return x
 }
 
-// lightened allows fewer events for the race detector, which makes everything ten times slower and has nothing to find here.
+// lightened allows fewer events for the quick tests.
 func lightened(x Bounds) Bounds {
 	switch x.Name {
 	case ages().Name, linearizable().Name:
@@ -44,7 +46,7 @@ func lightened(x Bounds) Bounds {
 		x.Split, x.Asks = false, 1
 	case leaves().Name:
 		x.Log, x.Asks = 3, 0
-	case leavesStale().Name:
+	case leavesStale().Name, goodbyes().Name:
 		x.Elections = 0
 	}
 	return x

@@ -8,11 +8,13 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/keyquorum/keyquorum/test/model/explore"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
-// deep explores longer runs. It is set by KEYQUORUM_MODEL=deep, as in "make model".
-var deep = os.Getenv("KEYQUORUM_MODEL") == "deep"
+func TestMain(m *testing.M) { os.Exit(testkit.Search(m)) }
+
+// deep explores longer runs.
+var deep = testkit.ByLevel(false, false, true)
 
 // limit is the maximum number of states. Each takes about 130 bytes.
 func limit() int {
@@ -66,6 +68,7 @@ func TestAsDesigned(t *testing.T) {
 
 // Each rule is needed: if it is switched off, and all others are on, a promise is broken.
 func TestEachRuleMatters(t *testing.T) {
+	testkit.Full(t)
 	for _, rule := range Rules() {
 		t.Run(string(rule), func(t *testing.T) {
 			parallel(t)
@@ -84,8 +87,8 @@ func TestEachRuleMatters(t *testing.T) {
 // The bounds in which a missing rule breaks a promise are also explored with all rules on. The exception is
 // OldSnapshotsRefused: in its bounds, old snapshots exist only because the rule is off.
 func TestBoundsOfRulesAreSound(t *testing.T) {
-	if deep || explore.Raced {
-		t.Skip("the designed ones are others")
+	if testkit.ByLevel(true, false, true) {
+		t.Skip("only the level full explores the same bounds")
 	}
 	known := designed()
 	for _, rule := range Rules() {

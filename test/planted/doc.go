@@ -2,5 +2,5 @@
 // all of them, each behind a switch. The tests run seeds of the simulation with one fault switched on, until a check finds it. For
 // some faults, they run a test of the package instead.
 //
-// The tests need this build: run "make planted".
+// TestPlanted makes that build. It plants a sample of the faults at the level full, and all of them at the level deep.
 package planted

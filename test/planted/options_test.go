@@ -1,5 +1,3 @@
-//go:build planted
-
 package planted
 
 import "github.com/keyquorum/keyquorum/test/sim"
@@ -38,6 +36,12 @@ var options = map[string]sim.Options{
 	"sync-lost":                               only(sim.Crash, sim.Blackout),
 	"ticks-of-earlier-leaders-forgotten":      only(sim.Lone, sim.Halves, sim.OneWay, sim.Pause),
 	"tokens-issued-before-all-have-the-time":  only(sim.ClocksOff),
+}
+
+// sample has the faults that the simulation searches for at the level full. Each takes few seeds, and they need different checks.
+var sample = []string{
+	"expiry-with-leeway", "freshness-by-last-contact", "old-key-deleted-too-early", "renewal-not-checked",
+	"revoke-waits-for-a-majority", "revoked-api-token-writes", "drop-before-seen", "digests-not-compared", "sync-lost",
 }
 
 // tests has the tests that find a fault for which the simulation would need too many seeds: the folder of the package, and the test's name.

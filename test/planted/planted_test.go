@@ -1,5 +1,3 @@
-//go:build planted
-
 package planted
 
 import (
@@ -7,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -22,6 +21,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/model/leases"
 	"github.com/keyquorum/keyquorum/test/sim"
 )
@@ -35,6 +35,8 @@ const (
 	// Without a fault, the simulation's own limit applies.
 	timeout = 45 * time.Second
 )
+
+var chosen = flag.String("faults", "", "the only faults to plant, separated by commas")
 
 // catch says how a fault was found.
 type catch struct {
@@ -50,8 +52,11 @@ type catch struct {
 	err   error
 }
 
-// TestPlanted checks that each fault is found, and that the last of these seeds find nothing without it.
-func TestPlanted(t *testing.T) {
+func TestMain(m *testing.M) { os.Exit(testkit.Search(m)) }
+
+// faults returns the names of the patches.
+func faults(t *testing.T) []string {
+	t.Helper()
 	all, err := filepath.Glob("*.patch")
 	if err != nil || len(all) == 0 {
 		t.Fatalf("no patches here: %v", err)
@@ -59,7 +64,12 @@ func TestPlanted(t *testing.T) {
 	for i, patch := range all {
 		all[i] = strings.TrimSuffix(patch, ".patch")
 	}
-	known := slices.AppendSeq(slices.Collect(maps.Keys(options)), maps.Keys(tests))
+	return all
+}
+
+func TestEachKnownFaultHasAPatch(t *testing.T) {
+	all := faults(t)
+	known := slices.Concat(slices.Collect(maps.Keys(options)), slices.Collect(maps.Keys(tests)), sample)
 	for _, r := range leases.Rules() {
 		known = append(known, r.String())
 	}
@@ -67,6 +77,40 @@ func TestPlanted(t *testing.T) {
 		if !slices.Contains(all, f) {
 			t.Errorf("there is no %s.patch", f)
 		}
+	}
+}
+
+// build applies all patches, and compiles with them the tests of this package and of those that find faults.
+func build(t *testing.T) {
+	t.Helper()
+	folders := []string{"./test/planted"}
+	for _, test := range tests {
+		folders = append(folders, "./"+test[0])
+	}
+	slices.Sort(folders)
+	compile := "go test -c -vet off -overlay bin/_planted/overlay.json -o bin/_planted/ " + strings.Join(slices.Compact(folders), " ")
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", "test/planted/overlay; "+compile)
+	cmd.Dir = testkit.Root()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// built returns the test binary of a package that build has compiled.
+func built(folder string) string {
+	return testkit.Root("bin", "_planted", filepath.Base(folder)+".test")
+}
+
+// TestPlanted checks that each fault is found, and that the last of these seeds find nothing without it.
+func TestPlanted(t *testing.T) {
+	testkit.Full(t)
+	build(t)
+	all := faults(t)
+	switch {
+	case *chosen != "":
+		all = strings.Split(*chosen, ",")
+	case testkit.ByLevel(false, true, false):
+		all = slices.DeleteFunc(all, func(f string) bool { return tests[f][0] == "" && !slices.Contains(sample, f) })
 	}
 	caught := make([]catch, len(all))
 	turns := make(chan struct{}, runtime.NumCPU())
@@ -105,13 +149,9 @@ func table(all []string, caught []catch) string {
 
 // tested runs the test that finds a fault, with and without the fault.
 func tested(f, folder, name string) (c catch) {
-	root, err := filepath.Abs("../..")
-	if err != nil {
-		return catch{err: err}
-	}
 	run := func(planted string) string {
-		cmd := exec.Command(filepath.Join(root, "bin", "_planted", filepath.Base(folder)+".test"), "-test.run", "^"+name+"$", "-test.v")
-		cmd.Dir, cmd.Env = filepath.Join(root, folder), append(os.Environ(), "KEYQUORUM_FAULT="+planted)
+		cmd := exec.Command(built(folder), "-test.run", "^"+name+"$", "-test.v")
+		cmd.Dir, cmd.Env = testkit.Root(folder), append(os.Environ(), "KEYQUORUM_FAULT="+planted)
 		out, _ := cmd.CombinedOutput() // whether the test has failed is in the output
 		c.cpu += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 		return string(out)
@@ -152,7 +192,7 @@ func hunt(f string) catch {
 // watched runs seeds with the options of f in a separate process, until a check finds something. planted is the fault that is
 // switched on, either f or none ("").
 func watched(f, planted string, from, to uint64) catch {
-	cmd := exec.Command(os.Args[0], "-test.run", "^TestSeedsWith$", "-test.timeout", "0")
+	cmd := exec.Command(built("test/planted"), "-test.run", "^TestSeedsWith$", "-test.timeout", "0")
 	cmd.Env = append(os.Environ(), "KEYQUORUM_FAULT="+planted, fmt.Sprintf("KEYQUORUM_PLANTED_SEEDS=%s %d %d", f, from, to))
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out

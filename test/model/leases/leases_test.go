@@ -8,11 +8,13 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/keyquorum/keyquorum/test/model/explore"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
-// deep explores longer runs. It is set by KEYQUORUM_MODEL=deep, as in "make model".
-var deep = os.Getenv("KEYQUORUM_MODEL") == "deep"
+func TestMain(m *testing.M) { os.Exit(testkit.Search(m)) }
+
+// deep explores longer runs.
+var deep = testkit.ByLevel(false, false, true)
 
 // limit is the maximum number of states. Each takes about 100 bytes.
 func limit() int {
@@ -63,7 +65,7 @@ func designed() []Bounds {
 	switch {
 	case deep:
 		return deepened(append(all, first()))
-	case explore.Raced:
+	case testkit.Quick():
 		return all[:1]
 	default:
 		return all
@@ -137,6 +139,7 @@ func TestAsDesigned(t *testing.T) {
 
 // Each rule is needed: if it is switched off, and all others are on, a promise is broken.
 func TestEachRuleMatters(t *testing.T) {
+	testkit.Full(t)
 	for _, rule := range Rules() {
 		t.Run(rule.String(), func(t *testing.T) {
 			t.Parallel()

@@ -4,7 +4,11 @@ import (
 	"fmt"
 	"os"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
+
+func TestMain(m *testing.M) { os.Exit(testkit.Search(m)) }
 
 const limit = 20_000_000
 
@@ -25,7 +29,7 @@ func expect(t *testing.T, b Bounds, off Rule, want string) {
 
 func TestAsDesigned(t *testing.T) {
 	sizes := []Bounds{{Messages: 3, Trip: 1}}
-	if os.Getenv("KEYQUORUM_MODEL") == "deep" {
+	if testkit.ByLevel(false, false, true) {
 		sizes = []Bounds{{Messages: 4, Trip: 1}, {Messages: 3, Trip: 3}}
 	}
 	for _, size := range sizes {
