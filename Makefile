@@ -25,10 +25,9 @@ COMPOSE  ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compos
 WASI_PKGS := ./fsm/... ./node/... ./rpc/... ./client/...
 # Where generated code is, and nothing else.
 GENERATED := rpc/gen internal/compat/oldapi/oldpb internal/compat/migrate/logpb fsm/testdata/log.binpb
-# The released commit that `make compat` compares with, and where it is checked out.
-RELEASED  ?= 59e7691
-RELEASES  := $(CURDIR)/bin/_released
-OLD       := $(RELEASES)/$(RELEASED)
+# The version that the Go API and the protos are compared with, and that the chaos upgrade begins with; empty for the
+# latest release.
+RELEASED  ?=
 MODULE    := github.com/keyquorum/keyquorum
 
 # One folder of tools for each set of pins and each version of Go: changing either builds them anew, switching back
@@ -165,10 +164,10 @@ await_chaos = while [[ -n "$$(docker ps --quiet --filter label=keyquorum.chaos.c
 SCENARIO ?=
 upgrading = $(filter upgrade,$(SCENARIO))
 
-# What test/chaos/upgrade.yml mounts. All nodes begin with the released build of format 1.
+# What test/chaos/upgrade.yml mounts. All nodes begin with the build of RELEASED.
 .PHONY: chaos-builds
-chaos-builds: build $(RELEASES)/69070c3/bin/keyquorum
-	install -D $(RELEASES)/69070c3/bin/keyquorum bin/_builds/old
+chaos-builds: build
+	old=$$($(checkout) $(RELEASED)); install -D "$$old/bin/keyquorum" bin/_builds/old
 	install -D bin/keyquorum bin/_builds/new
 	for node in node{1..5} replica; do install -d bin/_builds/$$node; ln -sf ../old bin/_builds/$$node/keyquorum; done
 
@@ -282,7 +281,7 @@ fmt-check: $(GOLANGCI) $(BUF) ## Fail if something is not formatted
 .PHONY: vet
 vet: ## Compile all packages, and run go vet on them and their tests
 	$(GO) build ./...
-	$(GO) vet -tags compat,compose,lifecycle ./...
+	$(GO) vet -tags compose ./...
 
 .PHONY: lint
 lint: $(GOLANGCI) ## Run the linters of .golangci.yml
@@ -340,35 +339,34 @@ generate-check: $(BUF) $(PLUGINS) ## Fail if the generated code is not current
 proto-lint: $(BUF) ## Lint the protos
 	$(BUF) lint
 
-##@ Compatibility with RELEASED; needs the git history
+##@ Compatibility with earlier releases; needs the git history
 
-$(RELEASES)/%/bin/keyquorum:
-	mkdir -p $(RELEASES)/$*
-	git archive $* | tar -x -C $(RELEASES)/$*
-	$(MAKE) --no-print-directory -C $(RELEASES)/$* build VERSION=$* PLANTED=
+# $(checkout) VERSION builds a release in bin/_released unless it is there, and prints its folder.
+checkout = CGO_ENABLED=0 $(GO) run -trimpath ./test/internal/released/checkout
 
 .PHONY: releases
-releases: $(RELEASES)/69070c3/bin/keyquorum $(RELEASES)/1cfdf08/bin/keyquorum ## Build the commit of each earlier format
+releases: ## Build all earlier releases, which the tests otherwise do when they first need one
+	$(checkout) all
 
 .PHONY: lifecycle
-lifecycle: releases ## Start, upgrade, migrate and recover clusters of real processes, with released builds
-	KEYQUORUM_RELEASES=$(RELEASES) $(GO) test -tags lifecycle -count 1 -v -timeout 15m ./test/lifecycle
+lifecycle: ## Start, upgrade, migrate and recover clusters of real processes, with released builds
+	KEYQUORUM_TESTS=$${KEYQUORUM_TESTS:-full} $(GO) test -count 1 -v -timeout 15m ./test/lifecycle
 
 .PHONY: compat
-compat: api-breaking proto-breaking build releases ## Fail if a released Go name, proto field, flag, variable or metric is gone
-	$(GO) test -tags compat -count 1 -v ./test/compat -released $(OLD) -format1 $(RELEASES)/69070c3
+compat: api-breaking proto-breaking ## Fail if a released Go name, proto field, flag, variable or metric is gone
+	KEYQUORUM_TESTS=full $(GO) test -count 1 -v ./test/compat
 
 # apidiff exits with 0 whatever it finds. The variables are those of `make build`, to share its compiled packages.
 apidiff = CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' $(APIDIFF) -m
 
 .PHONY: api-breaking
-api-breaking: $(APIDIFF) $(OLD)/bin/keyquorum ## Fail if the exported Go API has an incompatible change
-	cd $(OLD) && $(apidiff) -w bin/api $(MODULE)
-	@broken=$$($(apidiff) -incompatible $(OLD)/bin/api $(MODULE)); echo "$${broken:-The Go API is compatible.}"; [[ -z $$broken ]]
+api-breaking: $(APIDIFF) ## Fail if the exported Go API has an incompatible change since RELEASED
+	@old=$$($(checkout) $(RELEASED)); (cd "$$old" && $(apidiff) -w bin/api $(MODULE)); \
+	broken=$$($(apidiff) -incompatible "$$old/bin/api" $(MODULE)); echo "$${broken:-The Go API is compatible.}"; [[ -z $$broken ]]
 
 .PHONY: proto-breaking
-proto-breaking: $(BUF) $(OLD)/bin/keyquorum ## Fail if the protos have an incompatible change
-	$(BUF) breaking --against $(OLD)
+proto-breaking: $(BUF) ## Fail if the protos have an incompatible change since RELEASED
+	old=$$($(checkout) $(RELEASED)); $(BUF) breaking --against "$$old"
 
 ##@ Tools
 

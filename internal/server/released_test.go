@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"archive/zip"
+	"bytes"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -9,12 +10,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/server"
 	"github.com/keyquorum/keyquorum/internal/testkit"
@@ -23,8 +26,11 @@ import (
 
 // test/compat/datadir/write says what the directories hold.
 func TestDataDirectoriesOfReleasedFormatsOpenWhole(t *testing.T) {
+	archives := map[string]int{"release-0.1.0": 2}
 	for format := 1; format <= fsm.NewestFormat; format++ {
-		name := "format-" + strconv.Itoa(format)
+		archives["format-"+strconv.Itoa(format)] = format
+	}
+	for name, format := range archives {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := unpack(t, "../../test/compat/datadir/"+name+".zip")
@@ -65,6 +71,9 @@ func TestDataDirectoriesOfReleasedFormatsOpenWhole(t *testing.T) {
 					checkStoredLogins(t, v)
 					checkRefreshTokens(ctx, t, s, read("refreshable"), read("ended"))
 				}
+				if name != "format-1" && name != "format-2" { // these two lack the secrets
+					checkAPITokens(t, v, read("api-tokens"), read("revoked-api-tokens"))
+				}
 				if _, err := s.Services.Tokens.Issue(ctx, &v1.IssueRequest{User: "carol"}); err != nil {
 					t.Error(err)
 				}
@@ -93,6 +102,22 @@ func checkStoredLogins(t *testing.T, v *fsm.View) {
 		if label := v.Label(s.User(), s.ID()); kind == "gone" || refreshes != (label == "Tablet") ||
 			s.Dormant() != (kind == "dormant") || state.Adopted != (kind == "adopted") {
 			t.Errorf("%s: label %q, dormant %t, adopted %t", s.User(), label, s.Dormant(), state.Adopted)
+		}
+	}
+}
+
+// checkAPITokens checks that the valid secrets still fit their hashes, and have their roles and limits.
+func checkAPITokens(t *testing.T, v *fsm.View, valid, revoked string) {
+	t.Helper()
+	for i, secret := range strings.Split(valid+"\n"+revoked, "\n") {
+		id, hash, parsed := identity.ParseAPIToken(secret)
+		token, found := v.APIToken(id)
+		if !parsed || found != strings.Contains(valid, secret) {
+			t.Errorf("API token %d: well-formed %t, found %t", i+1, parsed, found)
+		}
+		if found && (!bytes.Equal(token.Hash, hash[:]) || !slices.Equal(token.Roles, []string{"issuer"}) ||
+			!slices.Equal(token.Limits.Users, []string{token.Name}) || !token.Expires.IsZero()) {
+			t.Errorf("API token %d is %+v", i+1, token)
 		}
 	}
 }

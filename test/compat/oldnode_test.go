@@ -1,17 +1,14 @@
-//go:build compat && unix
+//go:build unix
 
 package compat
 
 import (
-	"flag"
 	"strings"
 	"testing"
 )
 
-var format1 = flag.String("format1", "", "a checkout of a commit that has only format 1, with bin/keyquorum built")
-
 func TestAReleasedNodeCarriesOutNoPartOfANewRequest(t *testing.T) {
-	old, now := tree(*format1), tree("../..")
+	old, now := release(t, "0.0.2"), current(t)
 	at := " --addr " + old.serve(t, "dev")
 	old.output(t, "issue ada --session phone"+at)
 	old.output(t, "issue ada --session laptop"+at)

@@ -1,35 +1,41 @@
-//go:build compat && unix
+//go:build unix
 
-// Package compat compares this tree's program with that of a released commit. Run it with "make compat", which also
+// Package compat compares this tree's program with that of the latest release. Run it with "make compat", which also
 // compares the Go API and the protos.
 package compat
 
 import (
-	"flag"
 	"io"
 	"io/fs"
 	"maps"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/released"
 )
-
-var released = flag.String("released", "", "a checkout of the released commit, with bin/keyquorum built")
 
 // surface is a set of names that users' programs can depend on.
 type surface map[string]bool
 
-// tree is a checkout with bin/keyquorum built.
-type tree string
+// tree is a checkout, and the binary that was built from it.
+type tree struct{ dir, binary string }
+
+func release(t *testing.T, version string) tree {
+	c := released.Get(t, version)
+	return tree{c.Dir, c.Binary}
+}
+
+func current(t *testing.T) tree { return tree{testkit.Root(), testkit.Binary(t)} }
 
 func TestNothingReleasedIsGone(t *testing.T) {
+	latest := release(t, released.Latest())
 	for _, c := range []struct {
 		name string
 		list func(tree, *testing.T, surface)
@@ -46,8 +52,8 @@ func TestNothingReleasedIsGone(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before, now := surface{}, surface{}
-			c.list(tree(*released), t, before)
-			c.list("../..", t, now)
+			c.list(latest, t, before)
+			c.list(current(t), t, now)
 			for _, name := range c.samples {
 				if !before[name] {
 					t.Errorf("%s was not found in the release", name)
@@ -63,17 +69,17 @@ func TestNothingReleasedIsGone(t *testing.T) {
 	}
 }
 
-func (dir tree) command(t *testing.T, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(t.Context(), filepath.Join(string(dir), "bin", "keyquorum"), args...)
+func (tr tree) command(t *testing.T, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(t.Context(), tr.binary, args...)
 	cmd.Env = []string{}
 	return cmd
 }
 
-func (dir tree) output(t *testing.T, args string) string {
+func (tr tree) output(t *testing.T, args string) string {
 	t.Helper()
-	out, err := dir.command(t, strings.Split(args, " ")...).Output()
+	out, err := tr.command(t, strings.Split(args, " ")...).Output()
 	if err != nil {
-		t.Fatalf("%s: keyquorum %s: %v", dir, args, err)
+		t.Fatalf("%s: keyquorum %s: %v", tr.dir, args, err)
 	}
 	return string(out)
 }
@@ -87,31 +93,31 @@ func captures(pattern, text string) (found []string) {
 }
 
 // commandLine lists all commands with their flags and variables, and the names of the cluster's settings.
-func (dir tree) commandLine(t *testing.T, s surface) {
+func (tr tree) commandLine(t *testing.T, s surface) {
 	for queue := []string{""}; len(queue) > 0; queue = queue[1:] {
 		command := queue[0]
-		for _, word := range captures(`^(\w\S*)\t`, dir.output(t, "completion words -- "+command)) {
+		for _, word := range captures(`^(\w\S*)\t`, tr.output(t, "completion words -- "+command)) {
 			queue = append(queue, command+word+" ")
 		}
-		for _, name := range captures(`^(--\S+)\t`, dir.output(t, "completion words -- "+command+"-")) {
+		for _, name := range captures(`^(--\S+)\t`, tr.output(t, "completion words -- "+command+"-")) {
 			s[command+name] = true
 		}
-		_, settings, _ := strings.Cut(dir.output(t, strings.TrimSpace("help "+command)), "Also as variables")
+		_, settings, _ := strings.Cut(tr.output(t, strings.TrimSpace("help "+command)), "Also as variables")
 		for _, name := range captures(`^  (--\S+)`, settings) {
 			s[command+name+" as a variable and in a file"] = true
 		}
 	}
-	for _, name := range captures(`^    ([a-z-]+)`, dir.output(t, "help settings")) {
+	for _, name := range captures(`^    ([a-z-]+)`, tr.output(t, "help settings")) {
 		s["settings "+name] = true
 	}
 }
 
 // servedMetrics lists the metrics of a running node and gateway, with their types and labels.
-func (dir tree) servedMetrics(t *testing.T, s surface) {
-	node := dir.serve(t, "dev")
-	gateway := dir.serve(t, "gateway", "--addr", node)
-	dir.output(t, "issue ada --addr "+node)
-	dir.output(t, "revoke ada --addr "+node)
+func (tr tree) servedMetrics(t *testing.T, s surface) {
+	node := tr.serve(t, "dev")
+	gateway := tr.serve(t, "gateway", "--addr", node)
+	tr.output(t, "issue ada --addr "+node)
+	tr.output(t, "revoke ada --addr "+node)
 	text := get(node+"/metrics") + get(gateway+"/metrics")
 	for _, typed := range captures(`^# TYPE (keyquorum_.*)`, text) {
 		s[typed] = true
@@ -125,14 +131,14 @@ func (dir tree) servedMetrics(t *testing.T, s surface) {
 }
 
 // serve runs a server until the test ends, and returns its URL once it is ready.
-func (dir tree) serve(t *testing.T, args ...string) string {
+func (tr tree) serve(t *testing.T, args ...string) string {
 	address := e2e.FreeAddress("127.0.0.1")
-	cmd := dir.command(t, append(args, "--listen", address)...)
+	cmd := tr.command(t, append(args, "--listen", address)...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { cmd.Wait() })
-	e2e.Await(t, args[0]+" to be ready", func() bool { return get("http://"+address+"/readyz") != "" })
+	testkit.Await(t, args[0]+" to be ready", func() bool { return get("http://"+address+"/readyz") != "" })
 	return "http://" + address
 }
 
@@ -151,8 +157,8 @@ func get(url string) string {
 }
 
 // declaredMetrics lists the metric names in the source. Some are served only with TLS, a disk or several voters.
-func (dir tree) declaredMetrics(t *testing.T, s surface) {
-	files := os.DirFS(string(dir))
+func (tr tree) declaredMetrics(t *testing.T, s surface) {
+	files := os.DirFS(tr.dir)
 	for _, top := range []string{"cmd", "internal", "node", "rpc"} {
 		err := fs.WalkDir(files, top, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {

@@ -1,4 +1,4 @@
-//go:build lifecycle && unix
+//go:build unix
 
 package lifecycle
 
@@ -8,14 +8,17 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/released"
 )
 
-func TestCallsOf1cfdf08(t *testing.T) {
+func TestCallsOfRelease001(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
-	e2e.Program(t, "curl")
+	testkit.Program(t, "curl")
 	for name, bin := range map[string]string{
-		"old": filepath.Join(released(t, "1cfdf08"), "bin"), "new": filepath.Dir(e2e.Binary(t)),
+		"old": filepath.Dir(released.Get(t, "0.0.1").Binary), "new": filepath.Dir(testkit.Binary(t)),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

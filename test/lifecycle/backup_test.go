@@ -1,4 +1,4 @@
-//go:build lifecycle && unix
+//go:build unix
 
 package lifecycle
 
@@ -6,22 +6,24 @@ import (
 	"bytes"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/backup"
 	"github.com/keyquorum/keyquorum/internal/datadir"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/released"
 )
 
 // A follower is killed while users log out. Its backup must have every log-out before its time, which must be recent.
 func TestBackupOfAKilledFollower(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
-	useOld := fmt.Sprintf(`shift; set -- %q "$@"`, filepath.Join(released(t, "69070c3"), "bin", "keyquorum"))
-	for name, setup := range map[string]string{"69070c3": useOld, "this build": ""} {
+	useOld := fmt.Sprintf(`shift; set -- %q "$@"`, released.Get(t, "0.0.2").Binary)
+	for name, setup := range map[string]string{"0.0.2": useOld, "this build": ""} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := e2e.New(t, 3)
@@ -31,7 +33,7 @@ func TestBackupOfAKilledFollower(t *testing.T) {
 			}
 			c.Found()
 			start, follower := time.Now(), c.Followers()[0]
-			api := c.ClientOf([]string{c.Leader().Addr()}, rpcclient.InOrder(), rpcclient.WithTimeout(e2e.Timeout))
+			api := c.ClientOf([]string{c.Leader().Addr()}, rpcclient.InOrder(), rpcclient.WithTimeout(testkit.Timeout))
 			confirmed := logOutAroundAKill(t, api, follower)
 			b := backUpStopped(t, c, follower)
 			if b.CompleteBefore.Before(start) || b.State.SessionCount() == 0 {
@@ -78,9 +80,9 @@ func logOutAroundAKill(t *testing.T, api *rpcclient.Client, victim *e2e.Node) ma
 
 func backUpStopped(t *testing.T, c *e2e.Cluster, n *e2e.Node) *backup.Backup {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), e2e.Binary(t),
+	cmd := exec.CommandContext(t.Context(), testkit.Binary(t),
 		"backup", "create", "--data-dir", n.Dir, "--keyring", c.Keyring(), "--with-sessions")
-	cmd.Stderr = t.Output()
+	cmd.Env, cmd.Stderr = []string{}, t.Output()
 	file, err := cmd.Output()
 	if err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-//go:build lifecycle && unix
+//go:build unix
 
 package lifecycle
 
@@ -13,22 +13,24 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
 const gatewaySecret = "the-secret-of-the-gateway"
 
-// generation is the command line, a gateway and a Go service of one commit, all connected to a cluster.
+// generation is the command line, a gateway and a Go service of one version, all connected to a cluster.
 type generation struct {
 	binary       string
 	env          []string
 	app, gateway httpService
 }
 
-func startGeneration(t *testing.T, c *e2e.Cluster, checkout, binary string) *generation {
+// startGeneration builds the service that was written against a release with the client in a checkout.
+func startGeneration(t *testing.T, c *e2e.Cluster, writtenAgainst, checkout, binary string) *generation {
 	app := filepath.Join(t.TempDir(), "app")
-	source, _ := filepath.Abs("testdata/app/main.go")
-	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-o", app, source)
+	source := testkit.Root("test", "lifecycle", "testdata", "app-"+writtenAgainst, "main.go")
+	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags", "-s -w", "-o", app, source)
 	build.Dir, build.Env = checkout, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the service in %s: %v\n%s", checkout, err, out)
@@ -62,7 +64,7 @@ func (g *generation) serve(t *testing.T, program string, args ...string) httpSer
 		cmd.Wait()
 	})
 	s := httpService("http://" + address)
-	e2e.Await(t, program+" to listen", func() bool {
+	testkit.Await(t, program+" to listen", func() bool {
 		_, err := s.post(t.Context(), "/auth", "", http.StatusUnauthorized)
 		return err == nil
 	})
@@ -81,10 +83,10 @@ func (g *generation) do(ctx context.Context, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// httpService is the URL of a gateway, or of testdata/app.
+// httpService is the URL of a gateway, or of a service in testdata.
 type httpService string
 
-// do gives testdata/app the arguments that the command line takes.
+// do gives a service in testdata the arguments that the command line takes.
 func (s httpService) do(ctx context.Context, args ...string) (string, error) {
 	return s.post(ctx, "/"+strings.Join(args, "/"), "", http.StatusOK)
 }

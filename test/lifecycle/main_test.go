@@ -1,41 +1,29 @@
-//go:build lifecycle && unix
+//go:build unix
 
 // Package lifecycle starts, upgrades, migrates and recovers clusters of real processes, including released builds.
-// Run it with "make lifecycle", which builds those from the git history.
+// None of its tests is quick: run them with "make lifecycle".
 package lifecycle
 
 import (
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
-// releases has a checkout of each released commit.
-var releases = os.Getenv("KEYQUORUM_RELEASES")
-
 func TestMain(m *testing.M) {
-	os.Unsetenv("KEYQUORUM_RELEASES") // keyquorum warns of variables that it does not know
-	os.Exit(e2e.Main(m))
-}
-
-// released returns the checkout of a commit, with bin/keyquorum built.
-func released(t testing.TB, commit string) string {
-	t.Helper()
-	dir := filepath.Join(releases, commit)
-	if _, err := os.Stat(filepath.Join(dir, "bin", "keyquorum")); err != nil {
-		t.Fatalf(`%v: run this test with "make lifecycle"`, err)
+	if testkit.Quick() { // every test is skipped, so there is no turn to wait for
+		os.Exit(m.Run())
 	}
-	return dir
+	os.Exit(testkit.RealTime(m))
 }
 
 // documented returns the commands in a section of a page in docs.
 func documented(t testing.TB, page, heading string, want int) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", page))
+	text, err := os.ReadFile(testkit.Root("docs", page))
 	if err != nil {
 		t.Fatal(err)
 	}

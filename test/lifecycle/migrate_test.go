@@ -1,4 +1,4 @@
-//go:build lifecycle && unix
+//go:build unix
 
 package lifecycle
 
@@ -15,7 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/released"
 )
 
 // oldSite has the keyring and certificates that "setup" of an old build makes, and runs one build at a time on them.
@@ -26,9 +28,9 @@ type oldSite struct {
 	nodes       map[string]*exec.Cmd
 }
 
-func newOldSite(t *testing.T, commit string, names ...string) *oldSite {
+func newOldSite(t *testing.T, version string, names ...string) *oldSite {
 	s := &oldSite{
-		t: t, binary: filepath.Join(released(t, commit), "bin", "keyquorum"), dir: t.TempDir(),
+		t: t, binary: released.Get(t, version).Binary, dir: t.TempDir(),
 		rpc: map[string]string{}, nodes: map[string]*exec.Cmd{},
 	}
 	s.run("", "setup", s.dir)
@@ -79,7 +81,7 @@ func (s *oldSite) run(at string, args ...string) string {
 // awaitVoters waits until a command lists three voters.
 func (s *oldSite) awaitVoters(at string, args ...string) {
 	s.t.Helper()
-	e2e.Await(s.t, "three voters", func() bool {
+	testkit.Await(s.t, "three voters", func() bool {
 		out, _ := s.command(s.t.Context(), at, append(args, "--json")...).Output()
 		return bytes.Count(out, []byte(`"VOTER"`)) == 3
 	})
@@ -105,7 +107,7 @@ func (s *oldSite) kill(names ...string) {
 }
 
 func (s *oldSite) awaitSnapshot(name string) {
-	e2e.Await(s.t, "a snapshot", func() bool {
+	testkit.Await(s.t, "a snapshot", func() bool {
 		found, _ := filepath.Glob(filepath.Join(s.dir, name, "data", "snapshots", "*[0-9]"))
 		return len(found) > 0
 	})
@@ -115,7 +117,7 @@ func (s *oldSite) awaitSnapshot(name string) {
 func (s *oldSite) verifies(at, token, want string) {
 	s.t.Helper()
 	var out []byte
-	e2e.Await(s.t, "a verdict of "+at, func() bool {
+	testkit.Await(s.t, "a verdict of "+at, func() bool {
 		cmd := s.command(s.t.Context(), at, "verify", "-")
 		cmd.Stdin = strings.NewReader(token)
 		out, _ = cmd.Output()
@@ -156,10 +158,11 @@ func (s *oldSite) killMigration(name, path string) {
 }
 
 // The leader is lost, and one of the two survivors has missed the last revocations.
-func TestMigrateAClusterOf1cfdf08(t *testing.T) {
+func TestMigrateAClusterOfRelease001(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	all := []string{"n1", "n2", "n3"}
-	s := newOldSite(t, "1cfdf08", all...)
+	s := newOldSite(t, "0.0.1", all...)
 	s.serve("n1")
 	s.serve("n2", "--snapshot-threshold=1", "--snapshot-interval=1s", "--trailing-logs=1")
 	s.serve("n3")
@@ -176,7 +179,7 @@ func TestMigrateAClusterOf1cfdf08(t *testing.T) {
 	dan := s.run("n1", "issue", "dan")
 	s.kill("n1", "n2")
 
-	s.binary = e2e.Binary(t)
+	s.binary = testkit.Binary(t)
 	for _, name := range all {
 		s.refuses("serve", "--config", name+".yaml")
 		s.refuses("migrate", "--config", name+".yaml") // each would become a cluster of its own
@@ -199,7 +202,7 @@ func TestMigrateAClusterOf1cfdf08(t *testing.T) {
 		for token, want := range map[string]string{ada: "valid", bob: ended, cy: ended, dan: "valid"} {
 			s.verifies(name, token, want)
 		}
-		e2e.Await(t, "the whole audit chain at "+name, func() bool {
+		testkit.Await(t, "the whole audit chain at "+name, func() bool {
 			return s.command(t.Context(), name, "audit", "verify", name+"/data/audit").Run() == nil
 		})
 	}
@@ -220,10 +223,11 @@ func (s *oldSite) refuses(args ...string) {
 	}
 }
 
-func TestMigrateLeaves69070c3Alone(t *testing.T) {
+func TestMigrateLeavesRelease002Alone(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	for _, threshold := range []string{"1", "10000"} {
-		s := newOldSite(t, "69070c3", "n1")
+		s := newOldSite(t, "0.0.2", "n1")
 		s.serve("n1", "--snapshot-interval=1s", "--snapshot-threshold="+threshold)
 		s.run("n1", "init", "--wait=60s")
 		token := s.run("n1", "issue", "ada")
@@ -231,7 +235,7 @@ func TestMigrateLeaves69070c3Alone(t *testing.T) {
 			s.awaitSnapshot("n1")
 		}
 		s.kill("n1")
-		s.binary = e2e.Binary(t)
+		s.binary = testkit.Binary(t)
 		if out := s.run("", "migrate", "--config", "n1.yaml"); !strings.Contains(out, "needs no migration") {
 			t.Error(out)
 		}

@@ -1,4 +1,4 @@
-//go:build lifecycle && unix
+//go:build unix
 
 package lifecycle
 
@@ -18,6 +18,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -38,7 +39,7 @@ func disasterOf(t testing.TB, c *e2e.Cluster) *disaster {
 		d.addresses = append(d.addresses, n.Addr())
 	}
 	d.env = []string{
-		"PATH=" + filepath.Dir(e2e.Binary(t)) + ":" + os.Getenv("PATH"),
+		"PATH=" + filepath.Dir(testkit.Binary(t)) + ":" + os.Getenv("PATH"),
 		"KEYQUORUM_ADDR=" + strings.Join(d.addresses, ","),
 	}
 	for name, value := range d.Env() {
@@ -105,7 +106,7 @@ func (d *disaster) startGateway() func(token string) int {
 		defer res.Body.Close()
 		return res.StatusCode
 	}
-	e2e.Await(d.t, "the gateway to listen", func() bool { return status("none") != 0 })
+	testkit.Await(d.t, "the gateway to listen", func() bool { return status("none") != 0 })
 	return status
 }
 
@@ -161,7 +162,7 @@ func (d *disaster) wipeUnderLoad(app *client.Client) (survivor *e2e.Node, visits
 		}
 		return nil // calls fail once the nodes are gone
 	})
-	e2e.Await(d.t, "sessions that are well before the loss", func() bool {
+	testkit.Await(d.t, "sessions that are well before the loss", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(visits) > 20 && visits[len(visits)-1].confirmed.Sub(visits[20].confirmed) > 5*time.Second
@@ -180,6 +181,7 @@ func TestRunbookWithoutSessions(t *testing.T) { testRunbook(t, false) }
 func TestRunbookWithSessions(t *testing.T)    { testRunbook(t, true) }
 
 func testRunbook(t *testing.T, keepSessions bool) {
+	testkit.Full(t)
 	t.Parallel()
 	d := newDisaster(t, 5)
 	app, kept := d.newClient()
@@ -200,7 +202,7 @@ func testRunbook(t *testing.T, keepSessions bool) {
 	}
 	cachedLogin := func(user string) string {
 		token, hits := d.sh("keyquorum issue "+user), app.Stats().Hits
-		e2e.Await(t, "cache hits", func() bool { expect(token, true); return app.Stats().Hits > hits+5 })
+		testkit.Await(t, "cache hits", func() bool { expect(token, true); return app.Stats().Hits > hits+5 })
 		return token
 	}
 	logins, early := d.logInForWeeks(), cachedLogin("early")
@@ -231,7 +233,7 @@ func testRunbook(t *testing.T, keepSessions bool) {
 
 func (d *disaster) verifyAudit(survivor *e2e.Node, keepSessions bool) {
 	for _, n := range d.Nodes {
-		e2e.Await(d.t, n.Name+" to have the audit chain", func() bool {
+		testkit.Await(d.t, n.Name+" to have the audit chain", func() bool {
 			return d.command("keyquorum audit verify "+n.Dir+"/audit").Run() == nil
 		})
 	}
@@ -257,6 +259,7 @@ func (d *disaster) wakeOldNode(survivor *e2e.Node) {
 }
 
 func TestInitFromSurvivesSIGKILL(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	d := newDisaster(t, 1)
 	n, token := d.Nodes[0], d.sh("keyquorum issue alice")
@@ -279,7 +282,7 @@ func TestInitFromSurvivesSIGKILL(t *testing.T) {
 		}
 		defer cmd.Wait()
 		defer cmd.Process.Kill()
-		for deadline := time.Now().Add(e2e.Timeout); !moment(); <-time.After(200 * time.Microsecond) {
+		for deadline := time.Now().Add(testkit.Timeout); !moment(); <-time.After(200 * time.Microsecond) {
 			if time.Now().After(deadline) {
 				t.Fatal("the recovery makes no progress")
 			}

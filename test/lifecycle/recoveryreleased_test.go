@@ -1,20 +1,22 @@
-//go:build lifecycle && unix
+//go:build unix
 
 package lifecycle
 
 import (
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/released"
 )
 
-func TestRecoveryBesideProgramsOf69070c3(t *testing.T) {
+func TestRecoveryBesideProgramsOfRelease002(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
-	old := &generation{binary: filepath.Join(released(t, "69070c3"), "bin", "keyquorum")}
+	old := &generation{binary: released.Get(t, "0.0.2").Binary}
 	c := e2e.New(t, 3)
 	for _, n := range c.Nodes {
 		installBinary(n, old.binary)
@@ -27,12 +29,12 @@ func TestRecoveryBesideProgramsOf69070c3(t *testing.T) {
 	}
 	d.sh("keyquorum backup create --output last.backup --data-dir " + founder.Dir + " --keyring " + c.Keyring())
 	founder.Empty()
-	installBinary(founder, e2e.Binary(t))
+	installBinary(founder, testkit.Binary(t))
 	founder.Start()
 	d.sh("keyquorum init --from last.backup --old-cluster-is-off --wait 1m --addr " + founder.Addr())
 
 	second.Start()
-	e2e.Await(t, "the old node to be refused", func() bool { return strings.Contains(second.Log(), "no longer serves") })
+	testkit.Await(t, "the old node to be refused", func() bool { return strings.Contains(second.Log(), "no longer serves") })
 	old.env = d.env
 	_, err := old.do(t.Context(), "verify", lost, "--addr", second.Addr())
 	if !strings.Contains(fmt.Sprint(err), "removed") {
@@ -59,7 +61,7 @@ func TestRecoveryBesideProgramsOf69070c3(t *testing.T) {
 	third.Start()
 	second.AwaitReady()
 	founder.Start()
-	e2e.Await(t, "a warning about the old majority", func() bool {
+	testkit.Await(t, "a warning about the old majority", func() bool {
 		return strings.Contains(founder.Log(), "a node of the replaced cluster is running")
 	})
 }

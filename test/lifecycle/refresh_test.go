@@ -1,19 +1,25 @@
-//go:build lifecycle && unix
+//go:build unix
 
 package lifecycle
 
 import (
+	"cmp"
+	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
@@ -31,7 +37,7 @@ func parseLogin(t testing.TB, printed string) (l login) {
 
 func awaitDormant(t testing.TB, c *e2e.Cluster, user string) {
 	t.Helper()
-	e2e.Await(t, "the session of "+user+" to lose its keys", func() bool {
+	testkit.Await(t, "the session of "+user+" to lose its keys", func() bool {
 		res, _ := c.Leader().API().ListSessions(t.Context(), &v1.SessionServiceListRequest{PageSize: 1000})
 		return slices.ContainsFunc(res.GetSessions(), func(s *v1.Session) bool {
 			return s.GetUser() == user && s.GetKeyId() == ""
@@ -39,8 +45,8 @@ func awaitDormant(t testing.TB, c *e2e.Cluster, user string) {
 	})
 }
 
-// needFormat2 has a command for each feature that 69070c3 lacks.
-var needFormat2 = []string{
+// features has, for each format, a command for each feature that needs it.
+var features = map[int][]string{2: {
 	"issue ada --session phone --refresh",
 	"issue ada --session laptop --label Laptop",
 	`set-claims ada --claims {"role":"admin"}`,
@@ -50,11 +56,19 @@ var needFormat2 = []string{
 	"settings adopt-until=" + time.Now().Add(time.Hour).UTC().Format(time.RFC3339),
 	"api-token create --ttl 1h --role refresher",
 	"api-token create --ttl 1h --role issuer --max-session 24h",
+}}
+
+// featuresAfter returns the commands that need a later format than this one.
+func featuresAfter(format int) (lines []string) {
+	for format++; format <= fsm.NewestFormat; format++ {
+		lines = append(lines, features[format]...)
+	}
+	return lines
 }
 
 func (r *rollout) newFeaturesAreRefused() {
 	r.t.Helper()
-	for _, line := range needFormat2 {
+	for _, line := range featuresAfter(r.from.Format) {
 		_, err := r.current.do(r.t.Context(), strings.Fields(line)...)
 		if err == nil || !strings.Contains(strings.Join(strings.Fields(err.Error()), " "), "keyquorum upgrade") {
 			r.t.Errorf("%s must fail, and name the command: %v", line, err)
@@ -63,7 +77,7 @@ func (r *rollout) newFeaturesAreRefused() {
 }
 
 func (r *rollout) newFeaturesWork() {
-	for _, line := range needFormat2 {
+	for _, line := range featuresAfter(1) {
 		r.must(r.current, strings.Fields(line)...)
 	}
 	if list := r.must(r.old, "sessions", "ada"); !strings.Contains(list, "phone") || strings.Contains(list, "laptop") {
@@ -81,7 +95,93 @@ func (r *rollout) newFeaturesWork() {
 	}
 }
 
-// oldCallersLogOut ends an active and a dormant session in each way that 69070c3 has.
+// oldCallersRefresh reports whether the release has refresh tokens, so that they work in every phase.
+func (r *rollout) oldCallersRefresh() bool { return r.from.Format >= 2 }
+
+// logIn begins a session that can refresh, through a service.
+func (s httpService) logIn(ctx context.Context, user string) (l login, err error) {
+	body, err := s.do(ctx, "login", user)
+	if err != nil {
+		return l, err
+	}
+	err = json.Unmarshal([]byte(body), &l)
+	return l, err
+}
+
+// refreshEverywhere has the services of both builds refresh a session that is still valid, or else refuse to. It
+// returns the newest tokens.
+func (r *rollout) refreshEverywhere(ctx context.Context, token string, valid bool) (login, error) {
+	newest, status := login{RefreshToken: token}, http.StatusUnauthorized
+	if valid {
+		status = http.StatusOK
+	}
+	for _, g := range []*generation{r.old, r.current} {
+		body, err := g.app.post(ctx, "/refresh", newest.RefreshToken, status)
+		if err != nil {
+			return login{}, err
+		}
+		if !valid {
+			continue
+		}
+		var next login
+		if err := json.Unmarshal([]byte(body), &next); err != nil {
+			return login{}, err
+		}
+		newest = login{next.Token, cmp.Or(next.RefreshToken, newest.RefreshToken)}
+	}
+	return newest, nil
+}
+
+// refreshAndLogOut is logInAndOut for a session that can refresh.
+func (r *rollout) refreshAndLogOut(ctx context.Context, g *generation, user string) error {
+	l, err := g.app.logIn(ctx, user)
+	if err != nil {
+		return err
+	}
+	if l, err = r.refreshEverywhere(ctx, l.RefreshToken, true); err != nil {
+		return err
+	}
+	if err := r.authenticate(ctx, l.Token, http.StatusOK); err != nil {
+		return err
+	}
+	if _, err := g.app.do(ctx, "revoke", user); err != nil {
+		return err
+	}
+	_, err = r.refreshEverywhere(ctx, l.RefreshToken, false)
+	return errors.Join(err, r.authenticate(ctx, l.Token, http.StatusUnauthorized))
+}
+
+// addRefreshSessions has the service of each build begin two sessions that can refresh, and end one of them.
+func (r *rollout) addRefreshSessions() {
+	for _, g := range []*generation{r.old, r.current} {
+		ctx, number := r.t.Context(), strconv.Itoa(len(r.loggedIn))
+		stays, err1 := g.app.logIn(ctx, "stays-"+number)
+		leaves, err2 := g.app.logIn(ctx, "leaves-"+number)
+		_, err3 := g.app.do(ctx, "revoke", "leaves-"+number)
+		r.check(errors.Join(err1, err2, err3))
+		r.loggedIn, r.loggedOut = append(r.loggedIn, stays.RefreshToken), append(r.loggedOut, leaves.RefreshToken)
+	}
+}
+
+// checkRefreshSessions checks that the sessions of all phases refresh with their claims, unless they have ended.
+func (r *rollout) checkRefreshSessions() {
+	for i, token := range r.loggedIn {
+		l, err := r.refreshEverywhere(r.t.Context(), token, true)
+		r.check(err)
+		r.loggedIn[i] = l.RefreshToken
+		r.expect(l.Token, http.StatusOK)
+		claims, _ := base64.RawURLEncoding.DecodeString(strings.Split(l.Token, ".")[1])
+		if !strings.Contains(string(claims), `"role":"admin"`) {
+			r.t.Errorf("a refresh gives the claims %s", claims)
+		}
+	}
+	for _, token := range r.loggedOut {
+		_, err := r.refreshEverywhere(r.t.Context(), token, false)
+		r.check(err)
+	}
+}
+
+// oldCallersLogOut ends an active and a dormant session in each way that 0.0.2 has.
 func (r *rollout) oldCallersLogOut() {
 	for way, logOut := range map[string]func(user string, l login){
 		"command": func(user string, _ login) { r.must(r.old, "revoke", user, "--session", "phone") },

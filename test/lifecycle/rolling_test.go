@@ -1,4 +1,4 @@
-//go:build lifecycle && unix
+//go:build unix
 
 package lifecycle
 
@@ -9,60 +9,102 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/released"
 )
 
 // rollout is a cluster whose nodes change their build while callers of both builds use it.
 type rollout struct {
 	*e2e.Cluster
 	t            *testing.T
+	from         released.Release
 	old, current *generation
 	load         *e2e.Load
 	// ledger has a valid and a revoked token from each phase.
 	ledger *e2e.Ledger
+	// loggedIn and loggedOut have a refresh token from each phase, if the release has such tokens.
+	loggedIn, loggedOut []string
 }
 
-func TestRollingUpgradeFrom69070c3(t *testing.T) {
-	checkout := released(t, "69070c3")
-	oldBinary := filepath.Join(checkout, "bin", "keyquorum")
-	r := &rollout{Cluster: e2e.New(t, 3), t: t, ledger: e2e.NewLedger()}
+// Each release since 0.0.2 needs a service in testdata that was written against it.
+func TestRollingUpgrade(t *testing.T) {
+	testkit.Full(t)
+	for _, from := range slices.Backward(released.All[1:]) {
+		t.Run(from.Version, func(t *testing.T) {
+			r := startRollout(t, released.Get(t, from.Version))
+			r.replaceTheBinaries()
+			r.roll("back", r.old, r.Nodes...)
+			r.roll("forward again", r.current, r.Nodes...)
+			r.upgrade()
+			r.load.Stop()
+			r.oldCallersLogOut()
+			r.goBackAfterTheUpgrade(r.Nodes[2])
+			for _, n := range r.Nodes {
+				testkit.Await(t, "the old command line to verify the audit chain of "+n.Name, func() bool {
+					_, err := r.old.do(t.Context(), "audit", "verify", filepath.Join(n.Dir, "audit"))
+					return err == nil
+				})
+			}
+		})
+	}
+}
+
+// startRollout founds a cluster with a release, and starts the callers.
+func startRollout(t *testing.T, from released.Checkout) *rollout {
+	r := &rollout{Cluster: e2e.New(t, 3), t: t, from: from.Release, ledger: e2e.NewLedger()}
 	for _, n := range r.Nodes {
 		n.Flags = []string{"--snapshot-interval=1s", "--snapshot-threshold=32", "--trailing-logs=256"}
-		installBinary(n, oldBinary)
+		installBinary(n, from.Binary)
 	}
 	r.Found()
-	r.old = startGeneration(t, r.Cluster, checkout, oldBinary)
-	r.current = startGeneration(t, r.Cluster, "../..", e2e.Binary(t))
+	r.old = startGeneration(t, r.Cluster, from.Version, from.Dir, from.Binary)
+	r.current = startGeneration(t, r.Cluster, from.Version, testkit.Root(), testkit.Binary(t))
 	r.load = e2e.StartLoad(t, 6, r.logInAndOut)
-	last := r.Nodes[2]
+	r.addSessions("founded")
+	return r
+}
 
+// changesFormat reports whether "keyquorum upgrade" has anything to do.
+func (r *rollout) changesFormat() bool { return r.from.Format < fsm.NewestFormat }
+
+// replaceTheBinaries takes all nodes to the current build. Before the last one follows, it has to lead the new nodes,
+// and to read a snapshot of theirs.
+func (r *rollout) replaceTheBinaries() {
+	last := r.Nodes[2]
 	r.newFeaturesAreRefused()
 	r.roll("forward", r.current, r.Nodes[:2]...)
-	e2e.Await(t, "the old node to lead", func() bool {
-		r.Leader().API().TransferLeadership(t.Context(), &v1.TransferLeadershipRequest{Node: last.Name})
+	testkit.Await(r.t, "the old node to lead", func() bool {
+		r.Leader().API().TransferLeadership(r.t.Context(), &v1.TransferLeadershipRequest{Node: last.Name})
 		return r.Leader() == last
 	})
 	r.newFeaturesAreRefused()
 	r.catchUpBySnapshot(last)
-	if _, err := r.current.do(t.Context(), "upgrade"); err == nil || !strings.Contains(err.Error(), last.Name) {
-		t.Fatalf("upgrade must be refused because of %s: %v", last.Name, err)
+	switch _, err := r.current.do(r.t.Context(), "upgrade"); {
+	case !r.changesFormat():
+		r.check(err)
+	case err == nil || !strings.Contains(err.Error(), last.Name):
+		r.t.Fatalf("upgrade must be refused because of %s: %v", last.Name, err)
 	}
 	r.roll("forward", r.current, last)
 	r.newFeaturesAreRefused()
-	r.roll("back", r.old, r.Nodes...)
-	r.roll("forward again", r.current, r.Nodes...)
+}
 
-	if status := r.must(r.current, "status"); !strings.Contains(status, "keyquorum upgrade") {
-		t.Errorf("status does not name the next step:\n%s", status)
+// upgrade switches to the newest format, after several attempts that are killed.
+func (r *rollout) upgrade() {
+	if status := r.must(r.current, "status"); strings.Contains(status, "keyquorum upgrade") != r.changesFormat() {
+		r.t.Errorf("status must advise the upgrade exactly if there is a newer format:\n%s", status)
 	}
 	r.load.Phase("upgrade")
 	for _, killedAfter := range []time.Duration{10, 20, 40, 80} {
-		ctx, cancel := context.WithTimeout(t.Context(), killedAfter*time.Millisecond)
+		ctx, cancel := context.WithTimeout(r.t.Context(), killedAfter*time.Millisecond)
 		r.current.do(ctx, "upgrade")
 		cancel()
 	}
@@ -70,27 +112,23 @@ func TestRollingUpgradeFrom69070c3(t *testing.T) {
 	r.newFeaturesWork()
 	r.roll("upgraded", r.current, r.Leader())
 	if status := r.must(r.current, "status"); strings.Contains(status, "keyquorum upgrade") {
-		t.Errorf("status still advises the upgrade:\n%s", status)
+		r.t.Errorf("status still advises the upgrade:\n%s", status)
 	}
 	r.must(r.old, "status")
-	r.load.Stop()
-	r.oldCallersLogOut()
+}
 
-	// Going back is now refused, and harms nothing.
-	last.Terminate()
-	installBinary(last, oldBinary)
-	if said := last.Refuses(); !strings.Contains(said, "newer format") {
-		t.Errorf("the old build does not name the format:\n%s", said)
+// goBackAfterTheUpgrade starts a node with the old build. If the format has changed, that is refused and harms nothing.
+func (r *rollout) goBackAfterTheUpgrade(n *e2e.Node) {
+	n.Terminate()
+	installBinary(n, r.old.binary)
+	if r.changesFormat() {
+		if said := n.Refuses(); !strings.Contains(said, "newer format") {
+			r.t.Errorf("the old build does not name the format:\n%s", said)
+		}
+		installBinary(n, r.current.binary)
 	}
-	installBinary(last, r.current.binary)
-	last.Start()
-	r.ledger.Check(t, r.Nodes...)
-	for _, n := range r.Nodes {
-		e2e.Await(t, "the old command line to verify the audit chain of "+n.Name, func() bool {
-			_, err := r.old.do(t.Context(), "audit", "verify", filepath.Join(n.Dir, "audit"))
-			return err == nil
-		})
-	}
+	n.Start()
+	r.checkSessions(r.Nodes...)
 }
 
 func installBinary(n *e2e.Node, binary string) {
@@ -109,6 +147,9 @@ func (r *rollout) must(g *generation, args ...string) string {
 // logInAndOut has all services and gateways accept a new token, and refuse it after the logout.
 func (r *rollout) logInAndOut(ctx context.Context, caller, _ int) error {
 	g, user := []*generation{r.old, r.current}[caller%2], fmt.Sprint("user", caller)
+	if caller >= 4 && r.oldCallersRefresh() {
+		return r.refreshAndLogOut(ctx, g, user)
+	}
 	do := g.app.do
 	if caller < 2 {
 		do = g.do
@@ -144,18 +185,31 @@ func (r *rollout) roll(direction string, to *generation, nodes ...*e2e.Node) {
 		n.Terminate()
 		installBinary(n, to.binary)
 		n.Start()
-		if version := n.AwaitReady().GetNode().GetVersion(); (version == "69070c3") != (to == r.old) {
+		if version := n.AwaitReady().GetNode().GetVersion(); (version == r.from.Version) != (to == r.old) {
 			r.t.Fatalf("%s: the node runs version %s", phase, version)
 		}
-		api, ctx := r.Client(), r.t.Context()
-		err := errors.Join(r.ledger.Issue(ctx, api, phase, time.Hour), r.ledger.Revoke(ctx, api, phase),
-			r.ledger.Issue(ctx, api, phase, time.Hour))
-		if err != nil {
-			r.t.Fatalf("%s: %v", phase, err)
-		}
+		r.addSessions(phase)
 		r.load.Await(5)
-		r.ledger.Check(r.t, r.Nodes...)
+		r.checkSessions(r.Nodes...)
 	}
+}
+
+// addSessions adds valid and revoked sessions, which every later phase checks.
+func (r *rollout) addSessions(phase string) {
+	api, ctx := r.Client(), r.t.Context()
+	err := errors.Join(r.ledger.Issue(ctx, api, phase, time.Hour), r.ledger.Revoke(ctx, api, phase),
+		r.ledger.Issue(ctx, api, phase, time.Hour))
+	if err != nil {
+		r.t.Fatalf("%s: %v", phase, err)
+	}
+	if r.oldCallersRefresh() {
+		r.addRefreshSessions()
+	}
+}
+
+func (r *rollout) checkSessions(at ...*e2e.Node) {
+	r.ledger.Check(r.t, at...)
+	r.checkRefreshSessions()
 }
 
 // catchUpBySnapshot keeps a node away until the others have truncated the entries that it lacks.
@@ -164,7 +218,7 @@ func (r *rollout) catchUpBySnapshot(n *e2e.Node) {
 	n.Terminate()
 	logged, leader := len(n.Log()), r.Leader()
 	needed := leader.AwaitReady().GetCommitIndex() + 256
-	e2e.Await(r.t, "the leader to truncate its log", func() bool {
+	testkit.Await(r.t, "the leader to truncate its log", func() bool {
 		snapshots, _ := os.ReadDir(filepath.Join(leader.Dir, "snapshots"))
 		later := 0
 		for _, s := range snapshots {
@@ -177,8 +231,8 @@ func (r *rollout) catchUpBySnapshot(n *e2e.Node) {
 	})
 	n.Start()
 	n.AwaitReady()
-	e2e.Await(r.t, "the gap in the audit records that only a snapshot leaves", func() bool {
+	testkit.Await(r.t, "the gap in the audit records that only a snapshot leaves", func() bool {
 		return strings.Contains(n.Log()[logged:], "audit records are missing here")
 	})
-	r.ledger.Check(r.t, n)
+	r.checkSessions(n)
 }

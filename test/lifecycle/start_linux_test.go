@@ -1,5 +1,3 @@
-//go:build lifecycle
-
 package lifecycle
 
 import (
@@ -22,6 +20,7 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -66,12 +65,12 @@ func (s *startSite) check(err error) {
 
 func (s *startSite) command(ctx context.Context, line string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-ec", line)
-	cmd.Dir, cmd.Env = s.dir, []string{"PATH=" + filepath.Dir(e2e.Binary(s.t)) + ":" + os.Getenv("PATH")}
+	cmd.Dir, cmd.Env = s.dir, []string{"PATH=" + filepath.Dir(testkit.Binary(s.t)) + ":" + os.Getenv("PATH")}
 	return cmd
 }
 
 func (s *startSite) try(line string) (string, error) {
-	ctx, stop := context.WithTimeout(s.t.Context(), e2e.Timeout)
+	ctx, stop := context.WithTimeout(s.t.Context(), testkit.Timeout)
 	defer stop()
 	out, err := s.command(ctx, line).CombinedOutput()
 	return string(out), err
@@ -97,7 +96,7 @@ func (s *startSite) await(line, want string) {
 	s.t.Helper()
 	var out string
 	var err error
-	if !e2e.Within(e2e.Timeout, func() bool { out, err = s.try(line); return err == nil && strings.Contains(out, want) }) {
+	if !testkit.Within(testkit.Timeout, func() bool { out, err = s.try(line); return err == nil && strings.Contains(out, want) }) {
 		s.t.Fatalf("%s: %v, want %q\n%s", line, err, want, out)
 	}
 }
@@ -116,7 +115,7 @@ func (s *startSite) background(line, ready string) (kill func()) {
 	kill = func() { stop(); running.Wait() }
 	s.t.Cleanup(kill)
 	logged := func() string { text, _ := os.ReadFile(log.Name()); return string(text) }
-	if !e2e.Within(e2e.Timeout, func() bool { return ctx.Err() != nil || strings.Contains(logged(), ready) }) ||
+	if !testkit.Within(testkit.Timeout, func() bool { return ctx.Err() != nil || strings.Contains(logged(), ready) }) ||
 		ctx.Err() != nil {
 		s.t.Fatalf("%s is not running with %q:\n%s", line, ready, logged())
 	}
@@ -139,6 +138,7 @@ func (s *startSite) checkSessions() {
 }
 
 func TestStartWritesVariablesForEveryReader(t *testing.T) {
+	testkit.Full(t)
 	s := newStartSite(t)
 	s.dir = filepath.Join(s.dir, "a $folder #1")
 	s.check(os.Mkdir(s.dir, 0o700))
@@ -184,6 +184,7 @@ func TestStartWritesVariablesForEveryReader(t *testing.T) {
 }
 
 func TestStartContinuesInAMovedFolderWithExpiredCertificates(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	s := newStartSite(t)
 	kill := s.start()
@@ -213,6 +214,7 @@ func TestStartContinuesInAMovedFolderWithExpiredCertificates(t *testing.T) {
 }
 
 func TestStartReplacesARevokedCredentialOnlyOnRequest(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	s := newStartSite(t)
 	kill := s.start()
@@ -229,6 +231,7 @@ func TestStartReplacesARevokedCredentialOnlyOnRequest(t *testing.T) {
 }
 
 func TestStartGrowsToThreeNodesAsDocumented(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	s := newStartSite(t)
 	page, err := os.ReadFile("../../docs/operating/cluster.md")

@@ -1,5 +1,3 @@
-//go:build lifecycle
-
 package lifecycle
 
 import (
@@ -15,12 +13,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // Every durable step ends with a sync: one before a file gets its name, one after, and two for each write to the log.
 // The test runs alone, as its traced processes would starve the clusters of other tests.
 func TestStartRecoversFromAKillAtEverySync(t *testing.T) {
+	testkit.Full(t)
 	syncs := newStartSite(t).killAtSync(0)
 	if t.Logf("the first run has %d syncs", syncs); syncs < 30 {
 		t.Fatal("the trace has missed some")
@@ -56,12 +55,12 @@ func (s *startSite) killAtSync(n int) (syncs int) {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	s.check(err)
 	defer null.Close()
-	p, err := os.StartProcess(e2e.Binary(s.t), []string{"keyquorum", "start", "cluster", "--port", s.port}, &os.ProcAttr{
+	p, err := os.StartProcess(testkit.Binary(s.t), []string{"keyquorum", "start", "cluster", "--port", s.port}, &os.ProcAttr{
 		Dir: s.dir, Env: []string{}, Files: []*os.File{null, null, null},
 		Sys: &syscall.SysProcAttr{Ptrace: true, Setpgid: true},
 	})
 	s.check(err)
-	timeout := time.AfterFunc(e2e.Timeout, func() { _ = p.Kill() })
+	timeout := time.AfterFunc(testkit.Timeout, func() { _ = p.Kill() })
 	var status unix.WaitStatus
 	thread, err := unix.Wait4(p.Pid, &status, unix.WALL, nil)
 	s.check(err)

@@ -1,13 +1,14 @@
-//go:build lifecycle
-
 package lifecycle
 
 import (
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func TestStartIsRestoredElsewhereAsDocumented(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	steps := documented(t, "operating/backup.md", "One node", 7)
 	backUp, pack, unpack, adapt := steps[0], steps[1], steps[2], steps[3]

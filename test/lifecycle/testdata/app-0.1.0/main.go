@@ -1,11 +1,15 @@
-// Command app is a service written against commit 69070c3. It is built with that commit's client, and with today's.
+// Command app is a service written against release 0.1.0. It is built with that release's client, and with today's.
 package main
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"log"
 	"net/http"
 	"os"
+	"strings"
+	"time"
 
 	"github.com/keyquorum/keyquorum/client"
 )
@@ -24,6 +28,15 @@ func main() {
 		}
 		fmt.Fprint(w, token.Reveal())
 	})
+	http.HandleFunc("/login/{user}", func(w http.ResponseWriter, r *http.Request) {
+		token, err := kq.Issue(r.Context(), r.PathValue("user"), map[string]string{"role": "admin"},
+			client.WithRefresh(time.Hour, 24*time.Hour), client.WithLabel("Phone"))
+		respond(w, token, err)
+	})
+	http.HandleFunc("/refresh", func(w http.ResponseWriter, r *http.Request) {
+		token, err := kq.Refresh(r.Context(), strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+		respond(w, token, err)
+	})
 	http.HandleFunc("/revoke/{user}", func(w http.ResponseWriter, r *http.Request) {
 		if err := kq.RevokeUser(r.Context(), r.PathValue("user")); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -36,4 +49,15 @@ func main() {
 	})
 	http.Handle("/auth", kq.Require(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	log.Print(http.ListenAndServe(os.Args[1], nil))
+}
+
+func respond(w http.ResponseWriter, token *client.Token, err error) {
+	switch {
+	case errors.Is(err, client.ErrInvalidToken):
+		http.Error(w, err.Error(), http.StatusUnauthorized)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	default:
+		json.NewEncoder(w).Encode(map[string]string{"token": token.Reveal(), "refreshToken": token.RevealRefresh()})
+	}
 }
