@@ -14,10 +14,10 @@ import (
 
 var (
 	errNoToken   = errors.New("the request has no token for this service")
-	errUnclear   = errors.New("the request's credentials are ambiguous")
-	errMalformed = fmt.Errorf(`%w: the Authorization header is not "Bearer TOKEN"`, errUnclear)
-	errTooMany   = fmt.Errorf("%w: it has more than %d different tokens", errUnclear, maxCredentials)
-	errTwoUsers  = fmt.Errorf("%w: it has valid tokens of different users", errUnclear)
+	errAmbiguous = errors.New("the request's credentials are ambiguous")
+	errMalformed = fmt.Errorf(`%w: the Authorization header is not "Bearer TOKEN"`, errAmbiguous)
+	errTooMany   = fmt.Errorf("%w: it has more than %d different tokens", errAmbiguous, maxCredentials)
+	errTwoUsers  = fmt.Errorf("%w: it has valid tokens of different users", errAmbiguous)
 )
 
 // authenticate returns the user of a request's access tokens, and the verdicts on all of them.

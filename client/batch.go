@@ -12,35 +12,35 @@ import (
 )
 
 const (
-	// maxWait is how long a verification waits for one that is under way to end.
-	maxWait = time.Millisecond
-	// A batch with fullBatch bytes of tokens is sent at once, so that no request exceeds 64 KiB: nodes answer few larger ones at a time. A
-	// batch can have 256 tokens, so each counts as at least shortToken bytes.
+	// maxBatchWait is how long a verification waits for a request in flight to finish.
+	maxBatchWait = time.Millisecond
+	// A batch is sent as soon as it has fullBatch bytes of tokens, because nodes serve few requests over 64 KiB at a
+	// time. Each token counts as at least shortToken bytes, so that a batch stays below the limit of 256 tokens.
 	fullBatch, shortToken = 48 << 10, 256
-	// minShared is the least time that a verification must have left to travel with others. With less, the client asks a second node
-	// earlier than for the others.
-	minShared = time.Second
+	// A verification joins a batch only if its deadline is at least minBatchDeadline away. With less time, it needs its
+	// own request, so that the client can turn to a second node sooner.
+	minBatchDeadline = time.Second
 )
 
-// batcher asks the nodes to verify tokens. As many requests as there are processors go at once. A token that comes while they are under way
-// waits until one of them ends, but at most maxWait, and then travels with all that came meanwhile: one request for many tokens takes the
-// client and the node a fraction of the time.
+// batcher sends verifications to the nodes, with one request in flight for each processor. Further tokens wait until a
+// request finishes, but at most maxBatchWait, and are then sent together. One request for many tokens costs the client
+// and the node much less than one for each.
 type batcher struct {
 	nodes    *rpcclient.Client
 	audience string
-	// callerID returns the id that the client asks with to keep a verdict; nil if it cannot.
+	// callerID returns the id to send so that a verdict can be cached; nil if there is none.
 	callerID func() []byte
 
 	mu       sync.Mutex
-	underWay int
+	inFlight int
 	next     *batch // nil if no token waits
 }
 
-// batch has tokens that travel together.
+// batch has the tokens that are sent in one request.
 type batch struct {
 	ctx    context.Context //nolint:containedctx // it ends when all callers have given up
 	cancel context.CancelFunc
-	// until is the latest deadline of the callers, of whom so many are left.
+	// until is the latest deadline of the callers, and callers is how many of them still wait.
 	until   time.Time
 	callers int
 	tokens  []string
@@ -52,18 +52,18 @@ type batch struct {
 	err     error
 }
 
-// verify returns a node's verdict on a token, or the error that a request for this token alone has.
+// verify returns a node's verdict on a token. Errors are the same as if the token had been sent alone.
 func (b *batcher) verify(ctx context.Context, token string) (*v1.VerifyResponse, error) {
 	until, ok := ctx.Deadline()
 	if !ok {
 		until = time.Now().Add(rpcclient.DefaultTimeout)
 	}
 	b.mu.Lock()
-	if b.underWay < max(2, runtime.GOMAXPROCS(0)) || time.Until(until) < minShared {
-		b.underWay++
+	if b.inFlight < max(2, runtime.GOMAXPROCS(0)) || time.Until(until) < minBatchDeadline {
+		b.inFlight++
 		b.mu.Unlock()
-		defer b.ended()
-		return b.alone(ctx, token)
+		defer b.finished()
+		return b.verifyAlone(ctx, token)
 	}
 	shared, i := b.join(ctx, token, until)
 	b.mu.Unlock()
@@ -72,7 +72,7 @@ func (b *batcher) verify(ctx context.Context, token string) (*v1.VerifyResponse,
 		b.leave(shared)
 	case <-ctx.Done():
 		b.leave(shared)
-		return b.alone(ctx, token) // returns the error for the end of ctx
+		return b.verifyAlone(ctx, token) // returns the error for the end of ctx
 	}
 	if shared.err != nil && !errors.Is(shared.err, rpcclient.ErrInternal) {
 		return nil, shared.err
@@ -80,10 +80,10 @@ func (b *batcher) verify(ctx context.Context, token string) (*v1.VerifyResponse,
 	if shared.err == nil && shared.results[i].GetVerdict() != nil {
 		return shared.results[i].GetVerdict(), nil
 	}
-	return b.alone(ctx, token) // the node has to wait for what this token needs, or another token made it fail
+	return b.verifyAlone(ctx, token) // the node has to wait for what this token needs, or another token made it fail
 }
 
-func (b *batcher) alone(ctx context.Context, token string) (*v1.VerifyResponse, error) {
+func (b *batcher) verifyAlone(ctx context.Context, token string) (*v1.VerifyResponse, error) {
 	return b.nodes.Verify(ctx, &v1.VerifyRequest{Token: token, Audience: b.audience, OmitClaims: true, CallerId: b.callerID()})
 }
 
@@ -93,7 +93,7 @@ func (b *batcher) join(ctx context.Context, token string, until time.Time) (*bat
 	if next == nil {
 		next = &batch{done: make(chan struct{})}
 		next.ctx, next.cancel = context.WithCancel(context.WithoutCancel(ctx)) // tracing finds the first caller's values
-		next.timer = time.AfterFunc(maxWait, func() {
+		next.timer = time.AfterFunc(maxBatchWait, func() {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			if b.next == next {
@@ -113,10 +113,10 @@ func (b *batcher) join(ctx context.Context, token string, until time.Time) (*bat
 	return next, len(next.tokens) - 1
 }
 
-// leave is for a caller that has its answer, or gives up. The last one ends the request, and waits for that.
+// leave is called when a caller has its result or gives up. The last caller cancels the request and waits for it.
 //
-// The request counts as under way until then. Under load, the other callers have joined the next batch by that time,
-// so batches stay large.
+// The request counts as in flight until then. Under load, the other callers have joined the next batch by that time, so
+// batches stay large.
 func (b *batcher) leave(shared *batch) {
 	b.mu.Lock()
 	shared.callers--
@@ -130,7 +130,7 @@ func (b *batcher) leave(shared *batch) {
 	b.mu.Unlock()
 	if last {
 		<-shared.done
-		b.ended()
+		b.finished()
 	}
 }
 
@@ -138,7 +138,7 @@ func (b *batcher) leave(shared *batch) {
 func (b *batcher) send() {
 	next := b.next
 	b.next = nil
-	b.underWay++
+	b.inFlight++
 	next.timer.Stop()
 	go func() {
 		defer close(next.done)
@@ -149,11 +149,11 @@ func (b *batcher) send() {
 	}()
 }
 
-// ended counts a request that has ended, and sends those that wait for it.
-func (b *batcher) ended() {
+// finished records that a request has finished, and sends the batch that waits for it.
+func (b *batcher) finished() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.underWay--; b.next != nil && b.underWay < max(2, runtime.GOMAXPROCS(0)) {
+	if b.inFlight--; b.next != nil && b.inFlight < max(2, runtime.GOMAXPROCS(0)) {
 		b.send()
 	}
 }

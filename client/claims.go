@@ -48,7 +48,7 @@ func takesRegistered(into any) bool {
 
 func (v *Verified) decodeClaims(into any, without []string) error {
 	if v == nil || v.payload() == "" {
-		return refused("verified", "it is nil, or made by hand: use the result of Verify, FromContext or FakeUser")
+		return invalidArgument("verified", "it is nil, or not from this package: use the result of Verify, FromContext or FakeUser")
 	}
 	text, err := v.claimsJSON(without)
 	if err != nil {

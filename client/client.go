@@ -5,10 +5,10 @@
 //	…
 //	defer kq.Close()
 //	mux.HandleFunc("POST /login", logIn)  // checks the password, and calls kq.Issue and kq.SetCookies
-//	mux.Handle("/", kq.Require(app))      // who gets to app has shown a valid token
+//	mux.Handle("/", kq.Require(app))      // only requests with a valid token reach app
 //
-// Three kinds of errors need different answers. With ErrInvalidToken, the user has to log in again. With ErrUnavailable, nobody can tell
-// now: answer 503, and log nobody out. All others are faults of the program, its settings or its credentials.
+// Three kinds of errors need different responses. With ErrInvalidToken, the user has to log in again. With ErrUnavailable, the cluster
+// cannot tell right now: respond with 503, and log nobody out. Any other error is a bug, a wrong setting or a wrong credential.
 package client
 
 import (
@@ -26,8 +26,8 @@ import (
 
 // Config configures a Client. The zero Config is for "keyquorum dev" on this machine.
 type Config struct {
-	// Addrs are some nodes of the cluster, HOST:PORT or URLs; by default 127.0.0.1:7400. The client learns the others from them. If it
-	// cannot reach those, as behind a load balancer, it uses these alone. Without TLS, an address on another machine has to begin with http://.
+	// Addrs are some nodes of the cluster, as HOST:PORT or URLs; by default 127.0.0.1:7400. The client discovers the other nodes. If it
+	// cannot reach them, as behind a load balancer, it uses only Addrs. Without TLS, an address on another machine must begin with http://.
 	Addrs []string
 	// CAFile has the CAs that sign the nodes' certificates. If it is set, the client uses TLS, and addresses without a scheme mean https.
 	// CertFile and KeyFile have the certificate that identifies this service to the cluster. All are PEM files, and can be replaced while
@@ -38,8 +38,8 @@ type Config struct {
 	APIToken, APITokenFile string
 	// Region is where this service runs. Verifications go to nodes of that region while one of them works.
 	Region string
-	// Audience is the name of this service. Its tokens are valid for no other service, and tokens of others are not valid here. If it is
-	// empty, only tokens without an audience are.
+	// Audience is the name of this service. Tokens that it issues are valid only for this audience, and it accepts no
+	// others. If it is empty, only tokens without an audience are accepted.
 	Audience string
 	// CookieName is the name of the cookie with the token. The default is DefaultCookieName, or "__Secure-session" with
 	// a CookieDomain or a CookiePath other than "/": browsers allow neither for a name that begins with __Host-.
@@ -72,7 +72,7 @@ type Config struct {
 	// token, 400 for ambiguous credentials, and 503 if the token cannot be verified now. The headers for the status are
 	// already set. err is for the log. By default the response is the status with its name.
 	Refuse func(w http.ResponseWriter, r *http.Request, status int, err error)
-	// MaxKept is how many verdicts the client keeps in memory; by default 640,000. Each takes about 110 bytes, plus its
+	// MaxKept is how many verified tokens the client caches; by default 640,000. Each takes about 110 bytes, plus its
 	// user and session id. One with long names counts as several. If it is negative, nodes verify every token.
 	MaxKept int
 	// WrapTransport can add tracing and metrics to the requests that the client sends to nodes; nil adds nothing.
@@ -95,8 +95,8 @@ const (
 	CallStreamOff
 )
 
-// Client asks the nodes of a cluster. If one does not answer, it asks another, where that is safe. A call ends with its context; without a
-// deadline, after 10 s, or 30 s for those that end sessions. A Client is safe for concurrent use.
+// Client calls the nodes of a cluster, and is safe for concurrent use. If a node does not respond, it tries another, where that is safe. A
+// call ends with its context. Without a deadline, it times out after 10 s, or after 30 s if it ends sessions.
 type Client struct {
 	cfg     Config
 	nodes   *rpcclient.Client
@@ -109,7 +109,7 @@ type Client struct {
 	refreshCookieName string
 }
 
-// New returns a client. It does not connect, and reads the files that cfg names. The error names all that is wrong with cfg.
+// New returns a client. It reads the files that cfg names, but does not connect. The error lists every problem in cfg.
 func New(cfg Config) (*Client, error) {
 	cfg.setCookieDefaults()
 	if cfg.Refuse == nil {
@@ -125,8 +125,8 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.APIToken = "" // so that no printed Client has it
-	memory := newMemory(nodes, max(0, cmp.Or(cfg.MaxKept, defaultKept)))
+	cfg.APIToken = "" // so that printing a Client cannot reveal it
+	memory := newMemory(nodes, max(0, cmp.Or(cfg.MaxKept, defaultMaxKept)))
 	memory.log = newFailureLog(cfg.Logger)
 	batcher := &batcher{nodes: nodes, audience: cfg.Audience, callerID: memory.callerID}
 	return &Client{
@@ -135,14 +135,14 @@ func New(cfg Config) (*Client, error) {
 	}, nil
 }
 
-// check returns all that is wrong with the fields that rpcclient does not know by their names.
+// check reports every problem in the fields that rpcclient could not name in its own errors.
 func (c *Config) check() error {
 	var faults []error
 	if c.CAFile == "" && (c.CertFile != "" || c.KeyFile != "") {
 		faults = append(faults, errors.New("CAFile: is required with CertFile and KeyFile"))
 	}
 	if c.APIToken != "" && c.APITokenFile != "" {
-		faults = append(faults, errors.New("APIToken, APITokenFile: set one of them"))
+		faults = append(faults, errors.New("APIToken, APITokenFile: set only one of them"))
 	}
 	if c.CallStream < CallStreamAuto || c.CallStream > CallStreamOff {
 		faults = append(faults, errors.New("CallStream: must be CallStreamAuto, CallStreamOn or CallStreamOff"))
@@ -153,7 +153,7 @@ func (c *Config) check() error {
 // Format implements fmt.Formatter. It prints the addresses alone, as the API token is a secret.
 func (c Config) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "{Addrs:%q}", c.Addrs) }
 
-// addresses returns the addresses, of which one text can have several.
+// addresses returns the addresses. One element of Addrs can be a list of several.
 func (c *Config) addresses() (all []string, err error) {
 	for _, text := range c.Addrs {
 		for address := range strings.FieldsFuncSeq(text, separatesAddresses) {
@@ -191,18 +191,18 @@ func (c *Config) options() []rpcclient.Option {
 	return options
 }
 
-// Stats says how a client has verified tokens since it was made.
+// Stats says how a client has verified tokens since it was created.
 type Stats struct {
-	// Hits are the verifications in the client's own memory, and Misses those by nodes that found a valid token.
+	// Hits counts verifications from the cache. Misses counts those in which a node found the token valid.
 	Hits, Misses uint64
-	// Dropped counts the verdicts that were dropped because their sessions ended.
+	// Dropped counts the tokens that were dropped from the cache because their sessions ended.
 	Dropped uint64
-	// LeaseAge is how long ago a node last allowed the client to use its memory; negative if none does now. It is usually below 3 s.
+	// LeaseAge is the age of the lease under which the client uses its cache, usually below 3 s; negative if it has none.
 	LeaseAge time.Duration
 }
 
-// Stats returns the present figures.
-func (c *Client) Stats() Stats { return c.memory.figures() }
+// Stats returns the current statistics.
+func (c *Client) Stats() Stats { return c.memory.readStats() }
 
 // Close returns the client's lease, stops its background work, and closes idle connections. It does not cancel calls.
 // If a process exits without it, logouts of the users in its cache wait until the lease expires.

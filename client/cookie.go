@@ -42,7 +42,7 @@ func (c *Client) Cookie(t *Token) *http.Cookie {
 	}
 	switch {
 	case t == nil:
-	case t.text.Empty(): // of a call that failed
+	case t.text.Empty(): // the result of a call that failed
 		return &http.Cookie{}
 	default:
 		cookie.Value, cookie.MaxAge = t.Reveal(), int(t.life.Seconds())

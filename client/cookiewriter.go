@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// maxOfferAge is how long after a refresh its refresh cookie can be sent. A later one could overwrite a newer cookie,
-// and then look like a stolen copy. A cookie that is left out does no harm.
-const maxOfferAge = 100 * time.Second
+// maxCookieDelay is how long after a refresh its refresh cookie may be sent. Sent later, it could overwrite a newer
+// cookie, and would then look like a stolen copy. Leaving it out does no harm.
+const maxCookieDelay = 100 * time.Second
 
 // cookieWriter adds the cookies of an exchange to a response when its headers are final.
 type cookieWriter struct {
@@ -45,7 +45,7 @@ func (w *cookieWriter) finalize() {
 	w.final = true
 	c, e, header := w.client, w.exchange, w.next.Header()
 	forbidCaching(header)
-	left := maxOfferAge - max(time.Since(e.began), time.Since(e.began.Round(0))) // only wall time counts a suspension
+	left := maxCookieDelay - max(time.Since(e.began), time.Since(e.began.Round(0))) // only the wall clock counts sleep
 	switch {
 	case setsCookie(header, c.cfg.CookieName), setsCookie(header, c.refreshCookieName):
 	case left >= 0 && e.token.RevealRefresh() != "":

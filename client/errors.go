@@ -10,16 +10,16 @@ import (
 var (
 	// ErrInvalidToken means that a token is not valid, or its session has ended. The user has to log in again.
 	ErrInvalidToken = errors.New("the token is not valid")
-	// ErrUnavailable means that the cluster cannot answer now, or did not in time. The client has tried other nodes. Nobody knows whether
-	// the token is valid: answer 503, and do not log the user out. A call that ends sessions may have ended them: try it again.
+	// ErrUnavailable means that no node answered in time, although the client tried several. The token may or may not be valid: respond
+	// with 503, and do not log the user out. A call that ends sessions may have ended them: repeat it.
 	ErrUnavailable = errors.New("the cluster cannot answer now")
 )
 
-// Error says why a call failed. Its text is for your log: it can contain the names of nodes, but no token. Use errors.Is to compare it with
-// ErrInvalidToken and ErrUnavailable. If it is neither of them, an argument of the call is not valid, or this service lacks a right: the same
-// call will fail again.
+// Error says why a call failed. Its text is for your log: it can contain the names of nodes, but no token. Use
+// errors.Is to compare it with ErrInvalidToken and ErrUnavailable. If it is neither, an argument is invalid or this
+// service lacks a role, and the same call will fail again.
 type Error struct {
-	// Field names the argument that is not valid, as in "claims.age" or "ttl"; empty if none is to blame.
+	// Field names the invalid argument, as in "claims.age" or "ttl"; empty if the error is not about one argument.
 	Field string
 	// RequestID is the id of the request in the log of the node that answered; empty if none did.
 	RequestID string
@@ -50,21 +50,21 @@ func HTTPStatus(err error) int {
 		return http.StatusUnauthorized
 	case errors.Is(err, ErrUnavailable):
 		return http.StatusServiceUnavailable
-	case errors.Is(err, errUnclear), errors.Is(err, rpcclient.ErrInvalidArgument),
+	case errors.Is(err, errAmbiguous), errors.Is(err, rpcclient.ErrInvalidArgument),
 		ok && e.Field != "" && !errors.Is(err, rpcclient.ErrPermissionDenied):
 		return http.StatusBadRequest
 	}
 	return http.StatusInternalServerError
 }
 
-// faults are the errors that stay until the caller, or an operator, changes something.
-var faults = []error{
+// permanentErrors are those that a retry cannot fix: the caller or an operator has to change something.
+var permanentErrors = []error{
 	rpcclient.ErrInvalidArgument, rpcclient.ErrNotFound, rpcclient.ErrFailedPrecondition, rpcclient.ErrUnauthenticated,
 	rpcclient.ErrPermissionDenied, rpcclient.ErrUnimplemented,
 }
 
-// explained converts an error of the method op; nil stays nil.
-func explained(op string, err error) error {
+// wrapError converts an error of rpcclient to an *Error of the method op; nil stays nil.
+func wrapError(op string, err error) error {
 	cause, ok := errors.AsType[*rpcclient.Error](err)
 	if !ok {
 		return err
@@ -78,7 +78,7 @@ func explained(op string, err error) error {
 	case errors.Is(kind, rpcclient.ErrResourceExhausted) && cause.RetryAt.IsZero():
 		e.kind = nil
 	default:
-		for _, fault := range faults {
+		for _, fault := range permanentErrors {
 			if errors.Is(kind, fault) {
 				e.kind = nil
 			}
@@ -87,7 +87,7 @@ func explained(op string, err error) error {
 	return e
 }
 
-// refused returns the error for an argument that cannot be sent.
-func refused(field, why string) error {
+// invalidArgument returns the error for an argument that cannot be sent.
+func invalidArgument(field, why string) error {
 	return &Error{Field: field, cause: errors.New(field + ": " + why)}
 }

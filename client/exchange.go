@@ -16,12 +16,12 @@ import (
 type exchange struct {
 	token   *Token
 	adopted bool
-	// began is before the cluster was asked.
+	// began is a time just before the request to the cluster.
 	began time.Time
 }
 
-// exchangeCookies authenticates a request without a valid access token, for which reason is the error. If no cookie
-// helps, the result wraps only that error: a dead refresh cookie is never deleted, so it must not lock a guest out.
+// exchangeCookies authenticates a request whose access token failed with reason. If no cookie helps, the error wraps
+// only reason: an invalid refresh cookie is never deleted, so it must not lock a guest out.
 func (c *Client) exchangeCookies(r *http.Request, reason error) (*Verified, *exchange, error) {
 	all := c.exchangeableCookies(r)
 	switch {

@@ -17,12 +17,12 @@ import (
 func FakeUser(user string, claims any, options ...IssueOption) (*Verified, error) {
 	req, _, err := newIssueRequest("", claims, options, nil)
 	if err != nil {
-		return nil, explained("FakeUser", err)
+		return nil, wrapError("FakeUser", err)
 	}
 	all := req.GetClaims().AsMap()
 	for name := range all {
 		if slices.Contains(registered, strings.ToLower(name)) {
-			return nil, refused("claims."+name, "is set by Keyquorum")
+			return nil, invalidArgument("claims."+name, "is set by Keyquorum")
 		}
 	}
 	now := time.Now().UTC().Truncate(time.Second)

@@ -41,7 +41,7 @@ func (c *Client) Optional(next http.Handler) http.Handler {
 
 // isUnauthenticated reports whether err is about a request's credentials, and not about the cluster or this service.
 func isUnauthenticated(err error) bool {
-	return errors.Is(err, errNoToken) || errors.Is(err, ErrInvalidToken) || errors.Is(err, errUnclear)
+	return errors.Is(err, errNoToken) || errors.Is(err, ErrInvalidToken) || errors.Is(err, errAmbiguous)
 }
 
 // verifiedKey is the key of the user in a request's context.
@@ -99,7 +99,7 @@ func (c *Client) refuse(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token"`)
 	case errors.Is(err, errNoToken):
 		w.Header().Set("WWW-Authenticate", "Bearer")
-	case errors.Is(err, errUnclear):
+	case errors.Is(err, errAmbiguous):
 		status = http.StatusBadRequest
 		w.Header().Set("WWW-Authenticate", `Bearer error="invalid_request"`)
 	default:

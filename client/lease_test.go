@@ -32,10 +32,10 @@ func userOf(token string) *Verified {
 // put stores a verdict on a token of the key "key", whatever the rules say.
 func (m *memory) put(token string, valid time.Duration) {
 	id := cmp.Or(m.id.Load(), new(callerID))
-	m.kept.Put(token, &verdicts.Verdict{IssuedAt: epoch, ExpiresAt: epoch}, "key", time.Now().Add(valid), *id)
+	m.cache.Put(token, &verdicts.Verdict{IssuedAt: epoch, ExpiresAt: epoch}, "key", time.Now().Add(valid), *id)
 }
 
-func (m *memory) has(token string) bool { return m.kept.Get(token, epoch, new(verdicts.Verdict)) }
+func (m *memory) has(token string) bool { return m.cache.Get(token, epoch, new(verdicts.Verdict)) }
 
 // A verification can be held up between its steps. Meanwhile, its lease ends, and a node that is behind calls a revoked token valid.
 func TestAVerificationThatWasHeldUpDoesNotAccept(t *testing.T) {
@@ -43,7 +43,7 @@ func TestAVerificationThatWasHeldUpDoesNotAccept(t *testing.T) {
 	m := newMemory(nil, 8)
 	answer := &v1.FollowResponse{Through: 1, Everything: true, Time: timestamppb.Now(), ClusterId: "c"}
 	late := func() { m.put("token", time.Hour) }
-	accepts := func() bool { return m.verified("token", new(Verified)) }
+	accepts := func() bool { return m.lookup("token", new(Verified)) }
 
 	answer.Lease = durationpb.New(time.Minute)
 	m.apply(answer, time.Now(), 0)
@@ -64,7 +64,7 @@ func TestANewLeaseDoesNotCoverADroppedVerdict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, accepted := newMemory(nil, 8), make(chan bool)
 		m.put("token", time.Hour)
-		go func() { accepted <- m.verified("token", new(Verified)) }()
+		go func() { accepted <- m.lookup("token", new(Verified)) }()
 		synctest.Wait()
 		m.apply(&v1.FollowResponse{
 			Through: 2, EndedKeyIds: []string{"key"}, Time: timestamppb.Now(), Lease: durationpb.New(time.Minute),
@@ -110,7 +110,7 @@ func withLease(asked time.Time, valid time.Duration) (accepts func() bool) {
 	m := newMemory(nil, 8)
 	m.put("token", valid)
 	m.apply(&v1.FollowResponse{Through: 1, Time: timestamppb.New(asked), ClusterId: "c", Lease: durationpb.New(time.Minute)}, asked, 1)
-	return func() bool { return m.verified("token", new(Verified)) }
+	return func() bool { return m.lookup("token", new(Verified)) }
 }
 
 // A client keeps no verdict on a key that can have ended without the client hearing of it.
@@ -130,8 +130,8 @@ func TestLateVerdictsAreNotKept(t *testing.T) {
 		position uint64
 		kept     bool
 	}{{"key", 1, "c", 20, true}, {"key", 1, "c", 19, false}, {"key", 1, "founded again", 40, false}, {"ended", 1, "c", 20, false}, {"key", 2, "c", 20, false}} {
-		m.kept.Clear()
-		m.keep(userOf("token"), c.key, &v1.Kept{
+		m.cache.Clear()
+		m.store(userOf("token"), c.key, &v1.Kept{
 			CallerId: []byte{c.id, 15: 0}, ClusterId: c.cluster, Position: c.position, Until: timestamppb.Now(),
 		})
 		if kept := m.has("token"); kept != c.kept {
@@ -143,7 +143,7 @@ func TestLateVerdictsAreNotKept(t *testing.T) {
 // When the list of ended keys is full, the client forgets it and refuses older verdicts, but keeps its cache.
 func TestManyEndedKeysDoNotEmptyTheCache(t *testing.T) {
 	t.Parallel()
-	m, many := newMemory(nil, 8), make([]string, maxGone+1)
+	m, many := newMemory(nil, 8), make([]string, maxEndedKeys+1)
 	m.start.Do(func() {})
 	m.id.Store(&callerID{})
 	for i := range many {
@@ -152,9 +152,9 @@ func TestManyEndedKeysDoNotEmptyTheCache(t *testing.T) {
 	m.put("token", time.Hour)
 	m.apply(&v1.FollowResponse{Through: 20, EndedKeyIds: many}, time.Now(), 10)
 	m.apply(&v1.FollowResponse{Through: 21}, time.Now(), 20)
-	m.keep(userOf("late"), many[0], &v1.Kept{CallerId: m.callerID(), Position: 19, Until: timestamppb.Now()})
-	if len(m.gone) > 0 || !m.has("token") || m.has("late") {
-		t.Errorf("%d ended keys; the old verdict: %t, the late one: %t", len(m.gone), m.has("token"), m.has("late"))
+	m.store(userOf("late"), many[0], &v1.Kept{CallerId: m.callerID(), Position: 19, Until: timestamppb.Now()})
+	if len(m.endedKeys) > 0 || !m.has("token") || m.has("late") {
+		t.Errorf("%d ended keys; the old verdict: %t, the late one: %t", len(m.endedKeys), m.has("token"), m.has("late"))
 	}
 	if m.apply(&v1.FollowResponse{Through: 22, EndedKeyIds: []string{"key"}}, time.Now(), 21); m.has("token") {
 		t.Error("the old verdict outlives its key")
@@ -203,7 +203,7 @@ func TestAClientLeavesANodeThatItDoesNotAsk(t *testing.T) {
 		}), 8)
 		for i, kept := range []*v1.Kept{{}, nil} {
 			for range 20 {
-				m.keep(userOf("token"), "key", kept)
+				m.store(userOf("token"), "key", kept)
 				time.Sleep(time.Second / 4)
 			}
 			if goodbyes != i {
@@ -230,9 +230,9 @@ func TestAClientBehindALoadBalancerStopsAsking(t *testing.T) {
 			}
 			return res
 		}), 8)
-		f := follower{memory: m, off: firstOff}
+		p := poller{memory: m, suspension: minSuspension}
 		for range 10 {
-			for f.request() == 0 {
+			for p.request() == 0 {
 			}
 		}
 		if asked > 200 {
@@ -249,15 +249,15 @@ func TestANewClusterBeginsAnew(t *testing.T) {
 		seen = req.GetSeen()
 		return &v1.FollowResponse{Through: 7, Time: timestamppb.Now(), ClusterId: cluster, NodeId: "n1", Lease: durationpb.New(time.Minute)}
 	}), 8)
-	f := follower{memory: m}
-	f.request()
+	p := poller{memory: m}
+	p.request()
 	m.put("token", time.Hour)
-	if f.request(); seen != 7 || !m.verified("token", new(Verified)) {
+	if p.request(); seen != 7 || !m.lookup("token", new(Verified)) {
 		t.Fatalf("the client has seen %d, and does not use its verdict", seen)
 	}
 	cluster = "new"
-	f.request()
-	if f.request(); seen != 0 || m.has("token") {
+	p.request()
+	if p.request(); seen != 0 || m.has("token") {
 		t.Errorf("a client of the new cluster says that it has seen %d, and has a verdict of the old one: %t", seen, m.has("token"))
 	}
 }
@@ -272,23 +272,23 @@ func TestAClientDropsWhatTheNodeDoesNotKnow(t *testing.T) {
 			noted = req.GetNoted()
 			return &v1.FollowResponse{Through: 7, Time: timestamppb.Now(), ClusterId: "c", NodeId: "n1", Lease: durationpb.New(time.Minute)}
 		}), 1<<16)
-		f := follower{memory: m}
-		for _, many := range []int{few, few + 1} {
-			f.request()
+		p := poller{memory: m}
+		for _, many := range []int{maxDropAtOnce, maxDropAtOnce + 1} {
+			p.request()
 			for i := range many {
 				m.put(fmt.Sprint("token ", i), time.Hour)
 			}
-			if f.request(); !noted || !m.has("token 0") {
+			if p.request(); !noted || !m.has("token 0") {
 				t.Fatal("the node knows all verdicts, and the client drops them, or does not say so")
 			}
-			f.leave(t.Context())
-			f.request()
-			if f.request(); noted != (many == few) || noted == m.has("token 0") {
+			p.leave(t.Context())
+			p.request()
+			if p.request(); noted != (many == maxDropAtOnce) || noted == m.has("token 0") {
 				t.Errorf("with %d verdicts of before: noted %t", many, noted)
 			}
 		}
-		time.Sleep(2 * adoption)
-		if f.request(); !noted || m.has("token 0") {
+		time.Sleep(2 * migrationGrace)
+		if p.request(); !noted || m.has("token 0") {
 			t.Error("the client keeps verdicts that the node does not know")
 		}
 	})
@@ -307,7 +307,7 @@ func TestAClientThatSaysGoodbyeUsesNoLease(t *testing.T) {
 			}
 			if req.GetGoodbye() {
 				left = bytes.Clone(req.GetCallerId())
-				if goodbyes++; m.verified("token", new(Verified)) {
+				if goodbyes++; m.lookup("token", new(Verified)) {
 					t.Errorf("a token is accepted at goodbye %d", goodbyes)
 				}
 			} else if req.GetNodeId() != "" {
@@ -315,15 +315,15 @@ func TestAClientThatSaysGoodbyeUsesNoLease(t *testing.T) {
 			}
 			return &v1.FollowResponse{Through: 7, Time: timestamppb.Now(), ClusterId: "c", NodeId: "n1", Lease: durationpb.New(time.Minute)}
 		}), 8)
-		verify := func() { m.stats.misses.Add(1); m.missed <- struct{}{} }
+		verify := func() { m.stats.misses.Add(1); m.wakeup <- struct{}{} }
 		verify()
-		m.ended.Go(m.follow)
+		m.goroutines.Go(m.runPoller)
 		time.Sleep(time.Second)
 		m.put("token", time.Hour)
-		if !m.verified("token", new(Verified)) {
+		if !m.lookup("token", new(Verified)) {
 			t.Fatal("a verdict is not used while there is a lease")
 		}
-		time.Sleep(idle + time.Minute) // until the client is idle
+		time.Sleep(idleTimeout + time.Minute) // until the client is idle
 		verify()
 		time.Sleep(time.Second)
 		if m.close(); goodbyes != 2 {

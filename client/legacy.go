@@ -90,8 +90,8 @@ func (c *Client) adoptUser(ctx context.Context, token string) (*Verified, *Token
 	return c.adopt(ctx, hashLegacy(token), &legacy)
 }
 
-// verifyLegacy is for callers that keep sending their legacy token. The client holds an access token in their place,
-// so a logout is as final as for any token, and only one request in each of its lifetimes costs a write.
+// verifyLegacy is for callers that keep sending their legacy token. The client holds an access token for each of them,
+// so a logout is as final as for any token, and a write is needed only when that access token has expired.
 func (c *Client) verifyLegacy(ctx context.Context, token string) (*Verified, error) {
 	legacy, err := c.askLegacy(ctx, token)
 	if err != nil {
@@ -128,7 +128,7 @@ func (c *Client) askLegacy(ctx context.Context, token string) (LegacyToken, erro
 func (c *Client) adopt(ctx context.Context, hash legacyHash, legacy *LegacyToken) (*Verified, *Token, error) {
 	req, _, err := newIssueRequest(c.cfg.Audience, legacy.Claims, nil, nil)
 	if err != nil {
-		return nil, nil, explained("Adopt", err)
+		return nil, nil, wrapError("Adopt", err)
 	}
 	for name := range req.GetClaims().GetFields() {
 		if slices.Contains(registered, strings.ToLower(name)) {
@@ -140,7 +140,7 @@ func (c *Client) adopt(ctx context.Context, hash legacyHash, legacy *LegacyToken
 		Audience: req.GetAudience(), Claims: req.GetClaims(), Ttl: unlessZero(legacy.TTL), Label: &legacy.Label,
 	})
 	if err != nil {
-		return nil, nil, explained("Adopt", err)
+		return nil, nil, wrapError("Adopt", err)
 	}
 	v := new(Verified)
 	if err := v.set(res.GetToken(), legacy.User, res); err != nil {

@@ -14,71 +14,71 @@ import (
 )
 
 const (
-	// defaultKept is the default of Config.MaxKept.
-	defaultKept = 640_000
-	// maxGone limits how many ended keys a client remembers in order to refuse verdicts that arrive late.
-	maxGone = 1 << 14
+	// defaultMaxKept is the default of Config.MaxKept.
+	defaultMaxKept = 640_000
+	// maxEndedKeys limits how many ended keys a client remembers in order to refuse verdicts that arrive late.
+	maxEndedKeys = 1 << 14
 )
 
-// memory is the cache of verifications. It is used only while the client has a lease, which follower renews. A
-// revocation returns only after the client has dropped the affected verdicts, or the lease has expired.
+// memory is the cache of valid tokens, and the lease under which it may be used. The poller renews the lease. A
+// revocation returns only after the client has dropped the affected tokens, or the lease has expired.
 //
 // The order matters: verdicts are dropped before a new lease counts, and a verification reads the lease before it
 // looks for the verdict. docs/internals/protocol.md has the rules.
 type memory struct {
-	nodes *rpcclient.Client
-	log   *failureLog
-	start sync.Once
-	life  context.Context //nolint:containedctx // it ends with Close
-	end   context.CancelFunc
-	ended sync.WaitGroup
-	// lease is the current one, or nil. Only the follower changes it.
+	nodes      *rpcclient.Client
+	log        *failureLog
+	start      sync.Once
+	life       context.Context //nolint:containedctx // it ends with Close
+	end        context.CancelFunc
+	goroutines sync.WaitGroup
+	// lease is the current lease, or nil. Only the poller changes it.
 	lease atomic.Pointer[lease]
-	// id identifies the client to the followed node; nil before the first request. Only the follower changes it.
+	// id identifies the client to the node that it polls; nil before the first request. Only the poller changes it.
 	id atomic.Pointer[callerID]
-	// kept has no verdict on a key in gone.
-	kept    *verdicts.Table
+	// cache never holds a token whose key is in endedKeys.
+	cache   *verdicts.Table
 	watches *watches
 	stats   struct{ misses, dropped atomic.Uint64 }
-	// missed wakes an idle follower after a cache miss, or for a new watch.
-	missed chan struct{}
-	// uncacheable counts consecutive verdicts that could not be cached, usually because another node was faster than
-	// the followed one.
+	// wakeup wakes an idle poller after a cache miss, or for a new watch.
+	wakeup chan struct{}
+	// uncacheable counts consecutive verdicts that could not be cached, usually because another node responded sooner
+	// than the one that the client polls.
 	uncacheable atomic.Uint32
 
 	mu sync.Mutex
-	// gone has the ids of all keys that ended early between the log position complete and the last response.
-	gone     map[string]struct{}
-	complete uint64
-	// cluster is the id in the last response. While it is empty, nothing is cached.
+	// endedKeys has the ids of all keys that ended early between the log position endedSince and the last response.
+	endedKeys  map[string]struct{}
+	endedSince uint64
+	// cluster is the cluster's id in the last response. While it is empty, nothing is cached.
 	cluster string
 }
 
-// callerID is random, and new for each node that the client follows.
+// callerID is random. The client takes a new one for each node that it polls.
 type callerID = verdicts.Caller
 
-// lease lets verdicts be used for a time. It is never changed.
+// lease is a node's permission to use the cache for some time. It is immutable.
 type lease struct {
-	asked  time.Time // when it was asked for, which is when it began
+	asked  time.Time // when the request was sent; the lease counts from then
 	length time.Duration
-	time   time.Time // the cluster's, no earlier than asked
+	time   time.Time // the cluster's time, read no earlier than asked
 }
 
-func newMemory(nodes *rpcclient.Client, most int) *memory {
-	m := &memory{nodes: nodes, kept: verdicts.New(most), gone: make(map[string]struct{}), missed: make(chan struct{}, 1)}
+func newMemory(nodes *rpcclient.Client, limit int) *memory {
+	m := &memory{nodes: nodes, cache: verdicts.New(limit), endedKeys: make(map[string]struct{}), wakeup: make(chan struct{}, 1)}
 	m.log, m.watches = newFailureLog(nil), newWatches(m)
 	m.life, m.end = context.WithCancel(context.Background()) //nolint:forbidigo // it outlives every call
 	return m
 }
 
-// since returns how much time has passed. It takes the larger value of two clocks: one can stop while the machine is asleep, and the other
-// can be set. It returns 0 if now was read first.
+// since returns how much time has passed, or 0 if now was read first. It takes the larger value of two clocks: the
+// monotonic clock can stop while the machine is asleep, and the wall clock can be set back.
 func since(begun, now time.Time) time.Duration {
 	return max(0, now.Sub(begun), now.Round(0).Sub(begun.Round(0)))
 }
 
-// verified sets v to the kept verdict on a token, and returns false if there is none that can be used now.
-func (m *memory) verified(token string, v *Verified) bool {
+// lookup sets v to the cached verdict on a token. It returns false if there is none, or the lease has expired.
+func (m *memory) lookup(token string, v *Verified) bool {
 	now, l := time.Now(), m.lease.Load()
 	if l == nil {
 		return false
@@ -88,7 +88,7 @@ func (m *memory) verified(token string, v *Verified) bool {
 		return false
 	}
 	var k verdicts.Verdict
-	if !m.kept.Get(token, l.time.Add(passed+passed/9), &k) { // the clock can be a tenth too slow
+	if !m.cache.Get(token, l.time.Add(passed+passed/9), &k) { // the local clock may run 10% slow
 		return false
 	}
 	v.User, v.Session, v.IssuedAt, v.ExpiresAt = k.User, k.Session, k.IssuedAt, k.ExpiresAt
@@ -96,8 +96,8 @@ func (m *memory) verified(token string, v *Verified) bool {
 	return true
 }
 
-func (m *memory) figures() Stats {
-	s := Stats{m.kept.Hits(), m.stats.misses.Load(), m.stats.dropped.Load(), -1}
+func (m *memory) readStats() Stats {
+	s := Stats{m.cache.Hits(), m.stats.misses.Load(), m.stats.dropped.Load(), -1}
 	if l := m.lease.Load(); l != nil {
 		if age := since(l.asked, time.Now()); age < l.length {
 			s.LeaseAge = age
@@ -124,19 +124,19 @@ func (m *memory) holder() *callerID {
 	return m.id.Load()
 }
 
-// wake starts the follower, or ends its idleness.
+// wake starts the poller, or ends its idleness.
 func (m *memory) wake() {
-	m.start.Do(func() { m.ended.Go(m.follow) })
+	m.start.Do(func() { m.goroutines.Go(m.runPoller) })
 	select {
-	case m.missed <- struct{}{}:
+	case m.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-// keep keeps a verdict, unless its key may have ended since.
-func (m *memory) keep(v *Verified, keyID string, of *v1.Kept) {
+// store caches a verdict, unless its key may have ended in the meantime.
+func (m *memory) store(v *Verified, keyID string, of *v1.Kept) {
 	m.stats.misses.Add(1)
-	if m.kept.Most() == 0 {
+	if m.cache.Capacity() == 0 {
 		return
 	}
 	m.wake()
@@ -148,56 +148,56 @@ func (m *memory) keep(v *Verified, keyID string, of *v1.Kept) {
 		return
 	}
 	m.uncacheable.Store(0)
-	if id == nil || !bytes.Equal(of.GetCallerId(), id[:]) || of.GetClusterId() != m.cluster || of.GetPosition() < m.complete {
+	if id == nil || !bytes.Equal(of.GetCallerId(), id[:]) || of.GetClusterId() != m.cluster || of.GetPosition() < m.endedSince {
 		return
 	}
-	if _, gone := m.gone[keyID]; !gone {
+	if _, ended := m.endedKeys[keyID]; !ended {
 		k := verdicts.Verdict{User: v.User, Session: v.Session, IssuedAt: v.IssuedAt, ExpiresAt: v.ExpiresAt}
-		m.kept.Put(v.token.Reveal(), &k, keyID, of.GetUntil().AsTime(), *id)
+		m.cache.Put(v.token.Reveal(), &k, keyID, of.GetUntil().AsTime(), *id)
 	}
 }
 
-// callerID returns the id for verifications whose verdict is to be kept; nil if there is none.
+// callerID returns the id to send with a verification so that its verdict can be cached; nil if there is none.
 func (m *memory) callerID() []byte {
-	if id := m.id.Load(); id != nil && m.kept.Most() > 0 {
+	if id := m.id.Load(); id != nil && m.cache.Capacity() > 0 {
 		return id[:]
 	}
 	return nil
 }
 
-// apply drops the verdicts whose keys have ended by an answer, and then uses the answer's lease. seen is the position of the answer before.
+// apply drops the tokens of a response's ended keys, and then takes its lease. seen is the previous response's position.
 func (m *memory) apply(res *v1.FollowResponse, asked time.Time, seen uint64) {
 	next := &lease{asked: asked, length: res.GetLease().AsDuration(), time: res.GetTime().AsTime()}
 	m.mu.Lock()
 	m.cluster = res.GetClusterId()
 	if res.GetEverything() {
-		m.kept.Clear()
+		m.cache.Clear()
 	}
-	if res.GetEverything() || len(m.gone) > maxGone {
-		clear(m.gone)
-		m.complete = max(seen, res.GetThrough()) // a node that is behind does not move it back
+	if res.GetEverything() || len(m.endedKeys) > maxEndedKeys {
+		clear(m.endedKeys)
+		m.endedSince = max(seen, res.GetThrough()) // a node that is behind does not move it back
 	}
 	for _, id := range res.GetEndedKeyIds() {
-		m.gone[id] = struct{}{}
-		m.stats.dropped.Add(m.kept.Drop(id))
+		m.endedKeys[id] = struct{}{}
+		m.stats.dropped.Add(m.cache.Drop(id))
 	}
 	m.mu.Unlock()
 	m.lease.Store(next)
 }
 
-// forget ends the lease, drops all verdicts, and keeps none until there is another answer.
+// forget ends the lease and empties the cache. Nothing is cached until the next response.
 func (m *memory) forget() {
 	m.lease.Store(nil)
 	m.watches.forget()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.kept.Clear()
+	m.cache.Clear()
 	m.cluster = ""
 }
 
 func (m *memory) close() {
 	m.watches.close() // before the goodbye
 	m.end()
-	m.start.Do(func() {}) // a verification that is under way starts nothing any more
-	m.ended.Wait()
+	m.start.Do(func() {}) // so that a verification in progress cannot start the poller
+	m.goroutines.Wait()
 }

@@ -15,7 +15,7 @@ import (
 
 // BenchmarkCache measures a default cache with so many tokens, each of its own key.
 func BenchmarkCache(b *testing.B) {
-	for _, n := range []int{1000, 500_000, defaultKept} {
+	for _, n := range []int{1000, 500_000, defaultMaxKept} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			c, tokens := leasedClient(), make([]string, n)
 			for i := range tokens {
@@ -32,7 +32,7 @@ func BenchmarkCache(b *testing.B) {
 			})
 			b.Run("DropOthers", func(b *testing.B) {
 				for b.Loop() {
-					c.memory.kept.DropOthers(*c.memory.id.Load(), few)
+					c.memory.cache.DropOthers(*c.memory.id.Load(), maxDropAtOnce)
 				}
 			})
 			b.Run("End", func(b *testing.B) { benchmarkEnd(b, c, tokens) })
@@ -57,8 +57,8 @@ func benchmarkHit(b *testing.B, c *Client, tokens []string) {
 func benchmarkEnd(b *testing.B, c *Client, tokens []string) {
 	b.Helper()
 	m, res := c.memory, &v1.FollowResponse{Time: timestamppb.Now(), Lease: durationpb.New(time.Hour)}
-	for i := range maxGone / 2 {
-		m.gone[fmt.Sprint(i)] = struct{}{}
+	for i := range maxEndedKeys / 2 {
+		m.endedKeys[fmt.Sprint(i)] = struct{}{}
 	}
 	var spent time.Duration
 	for b.Loop() {
@@ -67,7 +67,7 @@ func benchmarkEnd(b *testing.B, c *Client, tokens []string) {
 		begun := time.Now()
 		m.apply(res, begun, 0)
 		spent += time.Since(begun)
-		delete(m.gone, sampleKey(i))
+		delete(m.endedKeys, sampleKey(i))
 		c.learn(b, tokens[i], i)
 	}
 	b.ReportMetric(float64(spent.Nanoseconds())/float64(b.N), "ns/op")
@@ -84,10 +84,10 @@ func BenchmarkMiss(b *testing.B) {
 		}
 		copy(token[len(token)-8:], key)
 		v, unseen := new(Verified), string(token)
-		if c.memory.verified(unseen, v) || !wellFormed(unseen) || v.set(unseen, res.GetUser(), res) != nil {
+		if c.memory.lookup(unseen, v) || !wellFormed(unseen) || v.set(unseen, res.GetUser(), res) != nil {
 			b.Fatal(unseen)
 		}
-		c.memory.keep(v, string(key), res.GetKept())
+		c.memory.store(v, string(key), res.GetKept())
 	}
 }
 

@@ -46,9 +46,9 @@ func asLogin(req *v1.IssueRequest) *v1.LoginRequest {
 func (c *Client) login(ctx context.Context, req *v1.LoginRequest) (*Token, error) {
 	res, err := c.nodes.Login(ctx, req)
 	if err != nil {
-		return &Token{}, explained("Issue", err)
+		return &Token{}, wrapError("Issue", err)
 	}
-	return c.fitting(newRefreshable(res))
+	return c.checkCookieSize(newRefreshable(res))
 }
 
 // Refresh exchanges a refresh token for an access token. The middleware does this for cookies; call it for devices that
@@ -79,7 +79,7 @@ func (c *Client) refresh(ctx context.Context, token string) (*v1.RefreshResponse
 		return nil, errNotRefreshToken
 	}
 	res, err := c.nodes.Refresh(ctx, &v1.RefreshRequest{RefreshToken: token, Audience: &c.cfg.Audience})
-	return res, explained("Refresh", err)
+	return res, wrapError("Refresh", err)
 }
 
 // refreshable is a response of Login, Refresh or Adopt.

@@ -24,7 +24,7 @@ const (
 	following
 )
 
-// registration is a client's relation to one node.
+// registration is the state of the client's polling of one node.
 type registration struct {
 	state registrationState
 	// id is never reused, so that a delayed goodbye cannot end a later lease.

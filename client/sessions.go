@@ -9,14 +9,14 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// Session is a log-in of a user, such as one device.
+// Session is one login of a user, usually on one device.
 type Session struct {
-	// ID is what InSession got; empty for the unnamed session.
+	// ID is the id that was passed to InSession; empty for the unnamed session.
 	ID string
 	// StartedAt is when the session began, RenewedAt when its newest token was issued, and ExpiresAt when its last token expires.
 	// ExpiresAt is zero for a dormant session, which has only its refresh token.
 	StartedAt, RenewedAt, ExpiresAt time.Time
-	// Label is what WithLabel got.
+	// Label is the text that was passed to WithLabel.
 	Label string `json:",omitempty"`
 	// RefreshExpiresAt is when the session ends unless it is refreshed; zero if it has no refresh token.
 	RefreshExpiresAt time.Time `json:",omitzero"`
@@ -27,7 +27,7 @@ type Session struct {
 func (c *Client) Sessions(ctx context.Context, user string) ([]Session, error) {
 	res, err := c.nodes.Sessions(ctx, &v1.SessionsRequest{User: user})
 	if err != nil {
-		return nil, c.log.record(ctx, explained("Sessions", err))
+		return nil, c.log.record(ctx, wrapError("Sessions", err))
 	}
 	all := make([]Session, len(res.GetSessions()))
 	for i, s := range res.GetSessions() {
@@ -47,9 +47,9 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 	return t.AsTime()
 }
 
-// Logout ends the session of a verified token, also the unnamed one. Once it has returned nil, nobody accepts a token of that
-// session. That is usually at once; for some seconds after a node has crashed or was cut off, it takes up to 10 s. After an error the session
-// may have ended or not: say so, and try again.
+// Logout ends the session of a verified token, even the unnamed session. Once it has returned nil, no node or client
+// accepts a token of that session. It usually returns at once, but can take up to 10 s just after a node has crashed or
+// was cut off. After an error, the session may or may not have ended: tell the user, and try again.
 //
 // If v comes from a request with valid tokens of several sessions, all of them end: the browser would stay logged in.
 func (c *Client) Logout(ctx context.Context, v *Verified) error {
@@ -74,7 +74,7 @@ func (c *Client) LogoutOthers(ctx context.Context, v *Verified) error {
 		return err
 	}
 	_, err := c.nodes.RevokeOthers(ctx, &v1.RevokeOthersRequest{User: v.User, KeepSession: &v.Session})
-	return c.log.record(ctx, explained("LogoutOthers", err))
+	return c.log.record(ctx, wrapError("LogoutOthers", err))
 }
 
 // RevokeToken ends the session of an access token or a refresh token, as Logout does. The token may have expired. It is
@@ -86,7 +86,7 @@ func (c *Client) RevokeToken(ctx context.Context, token string) error {
 // RevokeSession ends one session of a user, as Logout does. An empty id is refused. It is no error if there is no such session.
 func (c *Client) RevokeSession(ctx context.Context, user, id string) error {
 	if id == "" {
-		return refused("id", "must not be empty: Logout ends the unnamed session, and RevokeUser all sessions")
+		return invalidArgument("id", "must not be empty: Logout ends the unnamed session, and RevokeUser all sessions")
 	}
 	return c.revoke(ctx, "RevokeSession", &v1.RevokeRequest{User: user, Session: &id})
 }
@@ -98,5 +98,5 @@ func (c *Client) RevokeUser(ctx context.Context, user string) error {
 
 func (c *Client) revoke(ctx context.Context, op string, req *v1.RevokeRequest) error {
 	_, err := c.nodes.Revoke(ctx, req)
-	return c.log.record(ctx, explained(op, err))
+	return c.log.record(ctx, wrapError(op, err))
 }

@@ -47,14 +47,14 @@ func (c *Client) SetClaims(
 	}
 	encoded, err := encodeClaims(claims, nil)
 	if err != nil {
-		return ClaimsResult{}, explained("SetClaims", err)
+		return ClaimsResult{}, wrapError("SetClaims", err)
 	}
 	res, err := c.nodes.SetClaims(ctx, &v1.SetClaimsRequest{
 		User: user, Session: o.session, Audience: c.cfg.Audience, Claims: cmp.Or(encoded, &structpb.Struct{}),
 		RevokePlain: o.revokePlain,
 	})
 	if err != nil {
-		return ClaimsResult{}, c.log.record(ctx, explained("SetClaims", err))
+		return ClaimsResult{}, c.log.record(ctx, wrapError("SetClaims", err))
 	}
 	return ClaimsResult{Sessions: int(res.GetSessions()), PlainSessions: int(res.GetPlainSessions())}, nil
 }

@@ -13,8 +13,8 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// Token is an access token that was issued to a user, perhaps with a refresh token. It prints and encodes neither.
-// With an error, calls return an empty one: its cookies change nothing, so that a browser keeps the tokens that it has.
+// Token is an access token, perhaps with a refresh token. Printing or encoding it reveals neither. A call that fails
+// returns an empty Token, whose cookies change nothing, so that a browser keeps the tokens that it has.
 type Token struct {
 	// ExpiresAt is when the access token expires, by the cluster's time. Its session can end before.
 	ExpiresAt time.Time
@@ -40,20 +40,20 @@ func newToken(res issued, session string) *Token {
 	return &Token{ExpiresAt: expires, Session: session, text: secret.NewText(res.GetToken()), life: life}
 }
 
-// Reveal returns the token's text, to be sent to the user alone. Whoever has it can act as the user.
+// Reveal returns the token's text. Send it only to the user: whoever has it can act as the user.
 func (t *Token) Reveal() string { return t.text.Reveal() }
 
-// RevealRefresh returns the refresh token, to be sent to one device alone. It is empty if the session has none, or if
-// the device is to keep the one that it has.
+// RevealRefresh returns the refresh token. Send it to only one device. It is empty if the session has none, or if the
+// device should keep the one that it has.
 func (t *Token) RevealRefresh() string { return t.refresh.Reveal() }
 
 // IssueOption changes the token that Issue and Renew make.
 type IssueOption func(*v1.IssueRequest)
 
-// InSession begins or continues the session with this id. Each session can be ended by itself. By default a user has one session, the
-// unnamed session. Renew ignores it.
+// InSession begins or continues the session with this id, which can then be ended on its own. Without this option, all
+// of a user's tokens belong to one unnamed session. Renew ignores it.
 //
-// The id is text of at most 256 bytes, without control characters, and no secret. Use a new one for each log-in.
+// The id has at most 256 bytes and no control characters. It is not a secret. Use a new one for each login.
 func InSession(id string) IssueOption { return func(r *v1.IssueRequest) { r.Session = id } }
 
 // WithTTL sets the token's lifetime, in whole seconds, rounded up. By default, and with 0, it is the cluster's
@@ -82,7 +82,7 @@ var keepTTLMark = new(string)
 // JSON; nil for none. Anyone who has the token can read them. The cluster sets iss, sub, sid, aud, exp, nbf, iat and
 // jti. They are refused in claims, except that a complete set from Claims or AllClaims is ignored.
 func (c *Client) Issue(ctx context.Context, user string, claims any, options ...IssueOption) (*Token, error) {
-	if cause := c.nodes.IssueBacklog(); cause != nil { // refusals must leave the processor to the other calls
+	if cause := c.nodes.IssueBacklog(); cause != nil { // refuse cheaply, to leave processor time for other calls
 		err := &Error{kind: ErrUnavailable, cause: cause}
 		c.log.outage(ctx, err)
 		return &Token{}, err
@@ -93,7 +93,7 @@ func (c *Client) Issue(ctx context.Context, user string, claims any, options ...
 func (c *Client) issueTo(ctx context.Context, user string, claims any, options []IssueOption) (*Token, error) {
 	req, _, err := newIssueRequest(c.cfg.Audience, claims, options, nil)
 	if err != nil {
-		return &Token{}, explained("Issue", err)
+		return &Token{}, wrapError("Issue", err)
 	}
 	req.User = user
 	if login := asLogin(req); login != nil {
@@ -113,10 +113,10 @@ func (c *Client) Renew(ctx context.Context, v *Verified, claims any, options ...
 	}
 	req, keepTTL, err := newIssueRequest(c.cfg.Audience, claims, options, v)
 	if err != nil {
-		return &Token{}, explained("Renew", err)
+		return &Token{}, wrapError("Renew", err)
 	}
 	if asLogin(req) != nil {
-		return &Token{}, refused("options", "a renewal cannot add a refresh token: pass WithRefresh to Issue")
+		return &Token{}, invalidArgument("options", "a idLifetime cannot add a refresh token: pass WithRefresh to Issue")
 	}
 	req.User, req.Session, req.RenewsKeyId = v.User, v.Session, new(v.keyID())
 	likely, other := v.ttl()
@@ -160,22 +160,22 @@ func newIssueRequest(
 	return req, keepTTL, err
 }
 
-// maxCookie is how many bytes the name and the value of a cookie can have together. Browsers drop larger ones without a word.
+// maxCookie limits the bytes in a cookie's name and value together. Browsers silently drop larger cookies.
 const maxCookie = 4096
 
 func (c *Client) issue(ctx context.Context, op string, req *v1.IssueRequest) (*Token, error) {
 	res, err := c.nodes.Issue(ctx, req)
 	if err != nil {
-		return &Token{}, explained(op, err)
+		return &Token{}, wrapError(op, err)
 	}
-	return c.fitting(newToken(res, req.GetSession()))
+	return c.checkCookieSize(newToken(res, req.GetSession()))
 }
 
-// fitting returns t if it fits into a cookie.
-func (c *Client) fitting(t *Token) (*Token, error) {
+// checkCookieSize returns t, or an error if it does not fit into a cookie.
+func (c *Client) checkCookieSize(t *Token) (*Token, error) {
 	if excess := len(c.cfg.CookieName) + len(t.Reveal()) - maxCookie; excess > 0 {
 		why := fmt.Sprintf("the token does not fit into a cookie, by %d bytes: issue it with fewer claims", excess)
-		return &Token{}, refused("claims", why)
+		return &Token{}, invalidArgument("claims", why)
 	}
 	return t, nil
 }

@@ -17,8 +17,8 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// Verified is a user whose token was valid when it was verified. Renew and Logout accept only one that comes from Verify
-// or from the middleware.
+// Verified is a user whose token was valid when it was verified. Renew and Logout accept only a Verified that comes
+// from Verify or from the middleware.
 type Verified struct {
 	User string
 	// Session is the id of the session; empty for the unnamed session.
@@ -26,7 +26,7 @@ type Verified struct {
 	// IssuedAt and ExpiresAt are those of the token.
 	IssuedAt, ExpiresAt time.Time
 
-	// token is empty in a value made by hand, and has only a payload in a fake one.
+	// token is empty if the application built the struct itself. From FakeUser, it has only a payload.
 	token secret.Ref
 	// other links the user's other sessions for which the same request had valid tokens.
 	other *Verified
@@ -35,7 +35,7 @@ type Verified struct {
 // check refuses a user that Verify has not returned.
 func (v *Verified) check() error {
 	if v == nil || v.header() == "" {
-		return refused("verified", "it is nil, fake, or made by hand: use what Verify or FromContext has returned")
+		return invalidArgument("verified", "it is nil, fake, or not from this package: use the result of Verify or FromContext")
 	}
 	return nil
 }
@@ -69,20 +69,20 @@ func decode(part string, into any) error {
 	return json.Unmarshal(text, into)
 }
 
-// Verify verifies a token. A nil error means that it is valid. It returns ErrInvalidToken if it is not, and ErrUnavailable if nobody can
-// tell now. A token that was verified before is usually verified in the client's own memory, in less than a microsecond: once a call that
-// ends its session has returned, it is refused here too.
+// Verify verifies a token. It returns ErrInvalidToken if the token is not valid, and ErrUnavailable if the cluster cannot tell right now.
+// A token that was verified before is usually found in the client's cache, in less than a microsecond. The cache is safe: once a call
+// that ends the token's session has returned, the token is refused here too.
 //
 // The result refers to token and does not copy it. Clone a string whose bytes will be reused, as those of fasthttp are.
 //
 // With Config.Legacy it also accepts legacy tokens. The result then describes an access token of their session.
 func (c *Client) Verify(ctx context.Context, token string) (*Verified, error) {
-	return c.verify(ctx, token, new(Verified)) // short enough to be inlined: then new costs no allocation where the caller does not keep it
+	return c.verify(ctx, token, new(Verified)) // inlined, so that new allocates only if the caller keeps the result
 }
 
 // verify sets v, and returns it if the token is valid.
 func (c *Client) verify(ctx context.Context, token string, v *Verified) (*Verified, error) {
-	if c.memory.verified(token, v) {
+	if c.memory.lookup(token, v) {
 		return v, nil
 	}
 	if c.isLegacy(token) {
@@ -95,7 +95,7 @@ func (c *Client) verify(ctx context.Context, token string, v *Verified) (*Verifi
 // verifyAccess is Verify without Config.Legacy.
 func (c *Client) verifyAccess(ctx context.Context, token string) (*Verified, error) {
 	v := new(Verified)
-	if c.memory.verified(token, v) {
+	if c.memory.lookup(token, v) {
 		return v, nil
 	}
 	return c.askNodes(ctx, token, v)
@@ -108,14 +108,14 @@ func (c *Client) askNodes(ctx context.Context, token string, v *Verified) (*Veri
 	res, err := c.batcher.verify(ctx, token)
 	switch {
 	case err != nil:
-		return nil, c.log.record(ctx, explained("Verify", err))
+		return nil, c.log.record(ctx, wrapError("Verify", err))
 	case !res.GetValid():
 		return nil, invalid(res.GetReason())
 	}
 	if err := v.set(token, res.GetUser(), res); err != nil {
 		return nil, c.log.record(ctx, err)
 	}
-	c.memory.keep(v, res.GetKeyId(), res.GetKept())
+	c.memory.store(v, res.GetKeyId(), res.GetKept())
 	return v, nil
 }
 
@@ -134,7 +134,7 @@ func (v *Verified) set(token, user string, res description) error {
 		IssuedAt: res.GetIssuedAt().AsTime(), ExpiresAt: res.GetExpiresAt().AsTime(),
 	}
 	if !v.matchesToken() || res.GetKeyId() == "" {
-		cause := errors.New("the verdict is about another token: does a proxy mix up answers?")
+		cause := errors.New("the response describes another token: check whether a proxy mixes up responses")
 		return &Error{kind: ErrUnavailable, cause: cause}
 	}
 	return nil
@@ -177,7 +177,7 @@ func invalid(reason v1.VerifyResponse_Reason) error {
 // maxToken is the greatest length of a token in bytes. No cluster issues a longer one.
 const maxToken = 8 << 10
 
-// wellFormed reports whether token can be one: three parts of base64url, and not too long.
+// wellFormed reports whether token has the form of a JWT: three parts of base64url, and not too long.
 func wellFormed(token string) bool {
 	if len(token) > maxToken || strings.Count(token, ".") != 2 {
 		return false
@@ -190,7 +190,7 @@ func wellFormed(token string) bool {
 	return true
 }
 
-// inToken has the bytes of tokens. A table is several times faster than comparisons, which random text makes branch.
+// inToken marks the bytes that a token may contain. On random text, a table is several times faster than comparisons.
 var inToken = func() (in [256]bool) {
 	for b := range in {
 		in[b] = consistsOf(string(rune(b)), "-_.")

@@ -63,7 +63,7 @@ func TestAHitEqualsTheMissAndPrintsNoToken(t *testing.T) {
 
 // leasedClient returns a client with the default cache and a long lease, and without nodes.
 func leasedClient() *Client {
-	m := newMemory(nil, defaultKept)
+	m := newMemory(nil, defaultMaxKept)
 	m.start.Do(func() {})
 	m.id.Store(&callerID{1})
 	m.lease.Store(&lease{asked: time.Now(), length: time.Hour, time: time.Now()})
@@ -98,6 +98,6 @@ func (c *Client) learn(tb testing.TB, token string, i int) *Verified {
 	if err := v.set(token, res.GetUser(), res); err != nil {
 		tb.Fatal(err)
 	}
-	c.memory.keep(v, res.GetKeyId(), res.GetKept())
+	c.memory.store(v, res.GetKeyId(), res.GetKept())
 	return v
 }

@@ -25,18 +25,18 @@ type watch struct {
 
 	// The other fields are guarded by watches.mu.
 
-	// doubted is a log position through which the session may have ended unnoticed. An earlier verdict gives no cover.
+	// doubted is a log position through which the session may have ended unnoticed. Older verdicts do not count.
 	doubted uint64
 	// next is the earliest time for the next poll.
 	next time.Time
-	// failing is the time since which no node could tell; zero if one could.
+	// failing is since when no node has given a verdict; zero if the last request got one.
 	failing time.Time
 }
 
-// cover says that a session lives until a time, unless Follow says otherwise. It is never changed.
+// cover is a node's promise to report through Follow if the session ends before until. It is immutable.
 type cover struct {
 	until  time.Time
-	caller *callerID // the one for which a node has noted the session
+	caller *callerID // the id under which the node has recorded the watch
 }
 
 // watchKey is the context key of a client's watch.
@@ -46,8 +46,8 @@ type watchKey struct{ client *Client }
 // claims change. If the session cannot refresh, it is also cancelled when the token ends. Watch asks a node before it
 // returns. Call the returned function when the stream is over.
 //
-// context.Cause tells why the context was cancelled: ErrInvalidToken, or ErrUnavailable if no node could tell for 5 s
-// or the client was closed. If the watch cannot begin, the cause is an error as Verify returns it.
+// context.Cause tells why the context was cancelled: ErrInvalidToken, or ErrUnavailable if no node gave a verdict for 5
+// s or the client was closed. If the watch cannot begin, the cause is an error as Verify returns it.
 //
 // While the client has a lease, the context is cancelled before the logout returns. Without one, as in a process that
 // is paused or cut off, it is cancelled later. Check is exact in both cases.
@@ -77,7 +77,7 @@ func (c *Client) beginWatch(ctx context.Context, w *watch, user *Verified) error
 	all.record(first, []*watch{w})
 	c.memory.wake()
 	all.awaitLease(ctx)
-	// A verdict is not noted if the session ends at that very moment. The next one then says so.
+	// A node does not record a watch whose session ends at that very moment. The next request reports the end.
 	for try := 0; try < 2 && ctx.Err() == nil && w.cover.Load() == nil && c.memory.holder() != nil; try++ {
 		_ = all.ask(ctx, w) // it cancels an ended watch; after a failure, polls take over
 	}
@@ -90,7 +90,7 @@ func (c *Client) beginWatch(ctx context.Context, w *watch, user *Verified) error
 func (c *Client) Check(watched context.Context) error {
 	w, ok := watched.Value(watchKey{c}).(*watch)
 	if !ok {
-		return refused("watched", "use the context that this client's Watch has returned")
+		return invalidArgument("watched", "use the context that this client's Watch has returned")
 	}
 	if watched.Err() != nil {
 		return context.Cause(watched)

@@ -8,19 +8,19 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// maxLeaseWait is how long a new watch waits for the follower to get a lease.
+// maxLeaseWait is how long a new watch waits for the poller to get a lease.
 const maxLeaseWait = time.Second
 
-// watches has a client's open watches, and applies to them what the follower learns. docs/internals/protocol.md has the rules.
+// watches has a client's open watches, and applies the poller's responses to them. docs/internals/protocol.md has the rules.
 type watches struct {
 	memory *memory
 
 	mu   sync.Mutex
 	open map[*watch]struct{}
-	// cluster and seen say through which log position the follower's news have been applied.
+	// cluster and seen say through which log position the poller's responses have been applied.
 	cluster string
 	seen    uint64
-	// seeking is closed and set to nil when the follower has got a lease, or was refused one.
+	// seeking is closed and set to nil when the poller has got a lease, or was refused one.
 	seeking chan struct{}
 	// polling is set while poll runs.
 	polling, closed bool
@@ -36,11 +36,11 @@ func (ws *watches) add(w *watch) error {
 	if ws.closed {
 		return errWatchClosed
 	}
-	w.doubt(ws.seen) // it has missed the news so far
+	w.doubt(ws.seen) // the responses so far were not applied to it
 	ws.open[w] = struct{}{}
 	if !ws.polling {
 		ws.polling = true
-		ws.memory.ended.Go(ws.poll)
+		ws.memory.goroutines.Go(ws.poll)
 	}
 	return nil
 }
@@ -64,8 +64,8 @@ func (ws *watches) isEmpty() bool {
 	return len(ws.open) == 0
 }
 
-// apply cancels the watches that a response ends, and returns those that only a node can decide. It must precede the
-// use of the response's lease, and settle must precede its acknowledgement.
+// apply cancels the watches that a response ends, and returns those about which a node must be asked. Call it before
+// using the response's lease, and call resolve before acknowledging the response.
 func (ws *watches) apply(res *v1.FollowResponse) (doubtful []*watch) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -91,7 +91,7 @@ func (ws *watches) apply(res *v1.FollowResponse) (doubtful []*watch) {
 	return doubtful
 }
 
-// forget takes all covers away, as the follower starts over, possibly with another log.
+// forget marks all watches as uncovered, because the poller starts over, possibly with another cluster.
 func (ws *watches) forget() {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -101,7 +101,7 @@ func (ws *watches) forget() {
 	}
 }
 
-// notedFor reports whether the node that knows the client by id has noted all watches.
+// notedFor reports whether the node that knows the client by id has recorded all watches.
 func (ws *watches) notedFor(id *callerID) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -113,7 +113,7 @@ func (ws *watches) notedFor(id *callerID) bool {
 	return true
 }
 
-// setSeeking says whether the follower is about to get a lease that new watches should wait for.
+// setSeeking says whether the poller is about to get a lease that new watches should wait for.
 func (ws *watches) setSeeking(seeking bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

@@ -75,10 +75,10 @@ func TestAWatchingClientMovesWithoutAGap(t *testing.T) {
 			}
 			return res
 		}), 8)
-		f, w := follower{memory: m}, unpolledWatch(t, m)
+		p, w := poller{memory: m}, unpolledWatch(t, m)
 		step := func(what string, wantNoted, wantLeft bool) {
 			t.Helper()
-			f.request()
+			p.request()
 			if synctest.Wait(); noted.Load() != wantNoted || left.Load() != wantLeft {
 				t.Errorf("%s: all noted: %t, goodbye: %t", what, noted.Load(), left.Load())
 			}
@@ -88,7 +88,7 @@ func TestAWatchingClientMovesWithoutAGap(t *testing.T) {
 			step("first lease", false, moved)
 			m.watches.record(foundAlive(m.id.Load(), "c", 7, true), []*watch{w})
 			step("after Alive", true, moved)
-			f.move()
+			p.move()
 		}
 	})
 }

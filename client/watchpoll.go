@@ -17,9 +17,9 @@ import (
 const (
 	// Every watchTick the client looks for watches that no lease covers. It asks about each one every watchPoll.
 	watchTick, watchPoll = 200 * time.Millisecond, time.Second
-	// watchPatience is how long a watch survives while no node can tell. It outlasts an election.
+	// watchPatience is how long a watch survives while no node gives a verdict. It outlasts an election.
 	watchPatience = 5 * time.Second
-	// aliveTimeout is the timeout of a batch, of which aliveRequests are sent at a time, with up to aliveBatch watches.
+	// A batch has up to aliveBatch watches and times out after aliveTimeout. aliveRequests batches run at a time.
 	aliveTimeout, aliveRequests, aliveBatch = watchPatience / 2, 8, 256
 )
 
@@ -44,7 +44,7 @@ func (a *aliveCall) verdict(i int) error {
 	case r.GetEnded() != v1.VerifyResponse_NONE:
 		return invalid(r.GetEnded())
 	default:
-		return &Error{kind: ErrUnavailable, cause: errors.New("the node cannot tell: " + r.GetError())}
+		return &Error{kind: ErrUnavailable, cause: errors.New("the node cannot tell whether the session is alive: " + r.GetError())}
 	}
 }
 
@@ -60,7 +60,7 @@ func (ws *watches) poll() {
 	}
 }
 
-// due returns the watches to ask about now, including those that the followed node has yet to note.
+// due returns the watches to ask about now, including those that the polled node has not recorded yet.
 func (ws *watches) due() (due []*watch, more bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -79,8 +79,8 @@ func (ws *watches) due() (due []*watch, more bool) {
 	return due, ws.polling
 }
 
-// settle returns when each of the watches is cancelled, or a request sent since has found it alive.
-func (ws *watches) settle(doubtful []*watch) {
+// resolve returns once each of the watches is cancelled, or a new request has found it alive.
+func (ws *watches) resolve(doubtful []*watch) {
 	for len(doubtful) > 0 {
 		if doubtful = ws.askAll(doubtful); len(doubtful) > 0 {
 			sleep(ws.memory.life, watchTick)
@@ -153,7 +153,7 @@ func (ws *watches) send(ctx context.Context, req *v1.AliveRequest) *aliveCall {
 		req.CallerId = call.caller[:]
 	}
 	if call.res, call.err = ws.memory.nodes.Alive(ctx, req); call.err != nil {
-		call.err = ws.memory.log.record(ctx, explained("Watch", call.err))
+		call.err = ws.memory.log.record(ctx, wrapError("Watch", call.err))
 	}
 	return call
 }

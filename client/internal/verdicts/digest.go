@@ -9,7 +9,7 @@ import (
 	"unsafe"
 )
 
-// digest stands for a whole token: whoever could make another token with the same digest would be accepted.
+// digest replaces a whole token, so it must be infeasible to find another token with the same digest.
 type digest [2]uint64
 
 func digestOf(sum []byte) digest {

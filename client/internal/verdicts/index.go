@@ -24,7 +24,7 @@ func (s *slots) set(i, hash uint32, e *entry) {
 	s.entries[i].Store(e)
 }
 
-// seek returns the first slot from a hash's own that has e, which is nil for a free one.
+// seek returns the first slot, starting at a hash's home slot, that has e. A nil e finds a free slot.
 func (s *slots) seek(hash uint32, e *entry) uint32 {
 	i := hash & s.mask()
 	for s.entries[i].Load() != e {

@@ -1,5 +1,5 @@
-// Package verdicts is the table in which a client keeps its valid tokens. It stores a digest in place of all but
-// the first tokens, and is read without a lock. When a verdict may be stored or used is for the client to decide.
+// Package verdicts is the table in which a client caches valid tokens. The first tokens are stored whole, and later
+// ones as a digest. Reading takes no lock. The client decides when a verdict may be stored or used.
 package verdicts
 
 import (
@@ -20,9 +20,9 @@ const (
 	maxWhole, longToken = 8192, 1024
 	// Each longNames bytes of a user and a session count as one more verdict.
 	longNames = 128
-	// An eviction takes the least recently used of so many verdicts.
+	// An eviction looks at this many verdicts, and removes the least recently used.
 	candidates = 8
-	// ticks is how often the clock of uses advances while an empty table fills.
+	// ticks is how many times Table.clock advances while an empty table fills.
 	ticks = 64
 )
 
@@ -35,11 +35,11 @@ type Verdict struct {
 // entry is a stored verdict. Its 80 bytes are a size class of the allocator.
 type entry struct {
 	// Readers use these fields. Only used changes.
-	digest          digest // counts unless text has the token
+	digest          digest // used unless text has the token
 	text            string // the user, the session, and perhaps the token
 	hash            uint32 // of the token; it only says where to look
 	issued, expires uint32 // Unix time
-	until           uint32 // the same
+	until           uint32 // Unix time
 	used            atomic.Uint32
 	untilMilli      uint16
 	// The user and the session end at these offsets of text.
@@ -63,7 +63,7 @@ func (e *entry) isOf(token string, d digest) bool {
 
 // Table has a limited number of verdicts. It is safe for concurrent use.
 type Table struct {
-	most, mostWhole int
+	capacity, wholeCapacity int
 
 	digester digester
 	seed     maphash.Seed
@@ -80,7 +80,7 @@ type Table struct {
 	count, weight, unticked int
 	// whole is the number of entries that have their token.
 	whole int
-	// The entries of the current era are those of caller. others is the number of the rest.
+	// era advances whenever caller changes. others counts the entries from earlier eras.
 	caller Caller
 	era    uint16
 	others int
@@ -89,17 +89,17 @@ type Table struct {
 // Caller is the id with which a verdict was requested.
 type Caller [16]byte
 
-// New returns a table for most verdicts. Its memory grows with use.
-func New(most int) *Table {
-	shards := min(1<<bits.Len(uint(most/perShard)), 1<<shardBits)
+// New returns a table for up to capacity verdicts. Its memory grows with use.
+func New(capacity int) *Table {
+	shards := min(1<<bits.Len(uint(capacity/perShard)), 1<<shardBits)
 	return &Table{
-		most: most, mostWhole: maxWhole, digester: newDigester(), seed: maphash.MakeSeed(),
+		capacity: capacity, wholeCapacity: maxWhole, digester: newDigester(), seed: maphash.MakeSeed(),
 		byToken: make([]tokenIndex, shards), byKey: make([]keyIndex, shards),
 	}
 }
 
-// Most returns how many verdicts the table may hold.
-func (t *Table) Most() int { return t.most }
+// Capacity returns how many verdicts the table may hold.
+func (t *Table) Capacity() int { return t.capacity }
 
 // Hits returns how often Get has found a verdict.
 func (t *Table) Hits() uint64 { return t.hits.sum() }
@@ -132,7 +132,7 @@ func (t *Table) Put(token string, v *Verdict, keyID string, until time.Time, cal
 	expires, expiresFits := seconds(v.ExpiresAt)
 	last, lastFits := seconds(until.Truncate(time.Second))
 	names := len(v.User) + len(v.Session)
-	if t.most == 0 || !issuedFits || !expiresFits || !lastFits || names > math.MaxUint16 {
+	if t.capacity == 0 || !issuedFits || !expiresFits || !lastFits || names > math.MaxUint16 {
 		return
 	}
 	e := &entry{
@@ -146,10 +146,10 @@ func (t *Table) Put(token string, v *Verdict, keyID string, until time.Time, cal
 	if old := t.tokens(e.hash).find(e.hash, token, e.digest); old != nil {
 		t.remove(old)
 	}
-	for t.count > 0 && e.weight() > t.most-t.weight {
+	for t.count > 0 && e.weight() > t.capacity-t.weight {
 		t.remove(t.victim(e.hash))
 	}
-	if t.whole < t.mostWhole && len(token) <= longToken {
+	if t.whole < t.wholeCapacity && len(token) <= longToken {
 		e.text = strings.Join([]string{v.User, v.Session, token}, "") // unlike +, it always copies
 	} else {
 		e.text = v.User + v.Session
@@ -179,12 +179,12 @@ func (t *Table) Drop(keyID string) (dropped uint64) {
 	return dropped
 }
 
-// DropOthers drops the verdicts that were stored before the latest change of the caller, unless there are more than
-// most. It returns false then. Only a call that drops some has to look at the entries.
-func (t *Table) DropOthers(caller Caller, most int) bool {
+// DropOthers drops the verdicts that were stored before the caller last changed. If there are more than limit, it drops
+// none and returns false. It scans the entries only if it has some to drop.
+func (t *Table) DropOthers(caller Caller, limit int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.setCaller(caller); t.others > most {
+	if t.setCaller(caller); t.others > limit {
 		return false
 	}
 	if t.others > 0 && t.others == t.count {
@@ -244,7 +244,7 @@ func (t *Table) add(e *entry) {
 		t.whole++
 	}
 	t.weight += e.weight()
-	if t.unticked += e.weight(); t.unticked > t.most/ticks {
+	if t.unticked += e.weight(); t.unticked > t.capacity/ticks {
 		t.unticked = 0
 		t.clock.Add(1)
 	}

@@ -48,9 +48,9 @@ func (m model) weight() (sum int) {
 func TestATableAgreesWithAMap(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(24) {
-		r, most := rand.New(rand.NewPCG(seed, 0)), []int{5, 40, 1000, 3 * perShard}[seed%4]
-		table, want, caller, keys := New(most), model{}, Caller{}, 1+r.IntN(100)
-		if table.mostWhole = r.IntN(20); seed%3 == 0 {
+		r, capacity := rand.New(rand.NewPCG(seed, 0)), []int{5, 40, 1000, 3 * perShard}[seed%4]
+		table, want, caller, keys := New(capacity), model{}, Caller{}, 1+r.IntN(100)
+		if table.wholeCapacity = r.IntN(20); seed%3 == 0 {
 			table.digester = digester{}
 		}
 		for step := range 3000 {
@@ -61,10 +61,10 @@ func TestATableAgreesWithAMap(t *testing.T) {
 				s := stored{*verdictOf(fmt.Sprint(step)), key, now.Add(time.Duration(1+r.IntN(3)) * time.Second / 2), caller}
 				s.Session = strings.Repeat("s", r.IntN(3)*100)
 				table.Put(token, &s.Verdict, key, s.until, caller)
-				if want[token] = s; want.weight() > most {
+				if want[token] = s; want.weight() > capacity {
 					maps.DeleteFunc(want, func(token string, _ stored) bool { return !table.has(token) })
 				}
-				agree = table.has(token) && want.weight() <= most
+				agree = table.has(token) && want.weight() <= capacity
 			case n < 900:
 				at, s := now.Add(time.Duration(r.IntN(3))*time.Second/2), want[token]
 				var got Verdict
@@ -99,7 +99,7 @@ func TestEveryByteOfATokenCounts(t *testing.T) {
 		whole int
 	}{{newDigester(), 1}, {newDigester(), 0}, {digester{}, 0}} {
 		table, token := New(8), strings.Repeat("a", 500)
-		table.digester, table.mostWhole = c.digester, c.whole
+		table.digester, table.wholeCapacity = c.digester, c.whole
 		table.Put(token, verdictOf("ada"), "key", later, Caller{})
 		hash := table.hash(token)
 		has := func(token string) bool { return table.tokens(hash).find(hash, token, c.sum(token)) != nil }
@@ -156,7 +156,7 @@ func TestReadersSeeNoDroppedVerdict(t *testing.T) {
 	t.Parallel()
 	const rounds, perRound = 300, 40
 	table, name := New(perShard), func(round int64, i int) string { return fmt.Sprint(round, " ", i) }
-	table.mostWhole = perShard / 2
+	table.wholeCapacity = perShard / 2
 	var dropped atomic.Int64 // the even tokens of this round and all before
 	var hits atomic.Uint64
 	var readers sync.WaitGroup
