@@ -42,7 +42,7 @@ func ParseHeader(text []byte) (Header, error) {
 type Gap struct {
 	// From and To are the first and the last missing record.
 	From, To uint64
-	// Last is the hash of the record To. It proves that the records that fill the gap are right.
+	// Last is the hash of the record To. Records that fill the gap are checked against it.
 	Last Hash
 }
 

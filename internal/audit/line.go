@@ -34,8 +34,8 @@ type line struct {
 
 const timeFormat = "2006-01-02T15:04:05.000Z"
 
-// AppendLine appends an entry's line to b, with a line feed. The bytes are those that encoding/json writes for a line.
-// It would take a tenth of a busy node's processor time.
+// AppendLine appends an entry's line to b, with a line feed. It writes the same bytes as encoding/json, which would
+// take a tenth of a busy node's processor time.
 func AppendLine(b []byte, e *Entry) ([]byte, error) {
 	b = strconv.AppendUint(append(b, `{"sequence":`...), e.Sequence, 10)
 	if e.Time != 0 {
@@ -92,7 +92,7 @@ func appendString(b []byte, s string) []byte {
 	return append(b, quoted...)
 }
 
-var errLine = errors.New("not a line of an audit file as it was written")
+var errLine = errors.New("the line is not an audit record in its original spelling")
 
 // ParseLine reads a line that AppendLine has written, with its line feed. It accepts no other spelling, and does not check the
 // hash.

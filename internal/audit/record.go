@@ -28,8 +28,8 @@ const (
 	// ClusterRecovered has the new cluster's id as its subject. Its changes name the old cluster, the head of its
 	// chain, what was kept, and the settings.
 	ClusterRecovered Kind = "CLUSTER_RECOVERED"
-	// KeyMade: a session began or ceased to be dormant, with a first key. With a reason, the key is the secret of a
-	// session that can refresh, and the expiry is its absolute limit.
+	// KeyMade: a new or dormant session got its first key. If the record has a reason, the key is the secret of a
+	// session that can refresh, and the expiry is the session's absolute limit.
 	KeyMade Kind = "KEY_MADE"
 	// KeyRotated has the new active key, the one before it, and the reason.
 	KeyRotated Kind = "KEY_ROTATED"
@@ -37,8 +37,8 @@ const (
 	KeyDeleted Kind = "KEY_DELETED"
 	// SessionEnded has the reason why a session ended by itself, its active key, and the number of its keys.
 	SessionEnded Kind = "SESSION_ENDED"
-	// Revoked has the session whose end was asked for, by its id or a key, or neither for all sessions of the user, and the number
-	// of keys that ended.
+	// Revoked names the session to end by its id or a key, or has neither if all of the user's sessions were revoked.
+	// It also has the number of keys that ended.
 	Revoked Kind = "REVOKED"
 	// ClaimsChanged has the session, unless none has changed, and the number of keys that ended. It has no claims.
 	ClaimsChanged Kind = "CLAIMS_CHANGED"
@@ -52,7 +52,7 @@ const (
 	SettingsChanged Kind = "SETTINGS_CHANGED"
 	// ClusterUpgraded has the change of the cluster's format.
 	ClusterUpgraded Kind = "CLUSTER_UPGRADED"
-	// TimeSet is for the log's time that was set back.
+	// TimeSet: the log's time was set back.
 	TimeSet Kind = "TIME_SET"
 	// MemberAdded, MemberChanged and MemberRemoved have the member's id as their subject.
 	MemberAdded   Kind = "MEMBER_ADDED"
@@ -95,7 +95,7 @@ const (
 	Expiry Reason = "EXPIRY"
 	// OnDemand: a caller rotated the key.
 	OnDemand Reason = "ON_DEMAND"
-	// TooMany: the user had too many sessions, and this one was not renewed for longest.
+	// TooMany: the user had too many sessions, and this was the least recently renewed one.
 	TooMany Reason = "TOO_MANY_SESSIONS"
 	// DatedAhead: the session was renewed while clocks were ahead, and the log's time was set back since.
 	DatedAhead Reason = "DATED_AHEAD"
@@ -104,7 +104,7 @@ const (
 	Adoption Reason = "ADOPTION"
 	// Replaced: a login began another session with the same id.
 	Replaced Reason = "REPLACED"
-	// RefreshReused: a spent refresh token was shown.
+	// RefreshReused: a spent refresh token was presented.
 	RefreshReused Reason = "REFRESH_REUSED"
 	// Idle and MaxAge: the session had reached its idle limit, or its absolute one.
 	Idle   Reason = "IDLE"
@@ -207,7 +207,7 @@ func (h Head) Follow(entries []Entry) (Head, error) {
 		}
 		var next Head
 		if next, buf = h.Next(&e.Record, buf); next.Hash != e.Hash {
-			return h, fmt.Errorf("audit record %d was changed: its hash is not that of what it says", e.Sequence)
+			return h, fmt.Errorf("audit record %d was changed: its hash does not match its content", e.Sequence)
 		}
 		h = next
 	}

@@ -4,8 +4,9 @@
 // then the records follow without a gap. Records can be missing between two files, for example after a node got a snapshot.
 // Store.Fill puts them into a file of their own.
 //
-// Append and Fill return when the records are on disk. After a crash, Open removes an incomplete last line; the log, or another
-// node, brings its record again. Open renames a file that was changed, and keeps it; its records then come from another node.
+// Append and Fill return when the records are on disk. After a crash, Open removes an incomplete last line, whose
+// record is then restored from the log or another node. Open renames and keeps a file that was changed, and its records
+// are fetched from another node.
 package auditfile
 
 import (
@@ -173,7 +174,7 @@ func (s *Store) setAside(path string, why error) error {
 		}
 		to = fmt.Sprintf("%s%s%d", path, badSuffix, i)
 	}
-	s.o.Logger.Error("an audit file is not as this node wrote it: it was changed, or the disk has failed; it was renamed, "+
+	s.o.Logger.Error("an audit file was changed, or the disk has failed; the file was renamed, "+
 		"and its records will come from another node", "error", why, "renamed_to", to)
 	return errors.Join(os.Rename(path, to), plainfile.Sync(s.dir))
 }

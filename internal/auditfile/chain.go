@@ -10,7 +10,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
-// Chain has the records of audit files up to the first fault: without a gap, and with the right hashes.
+// Chain has the records of audit files up to the first gap or wrong hash.
 type Chain struct {
 	// Before is the head before the first record.
 	Before audit.Head
@@ -31,8 +31,8 @@ func (c *Chain) Head(sequence uint64) audit.Head {
 	return audit.Head{Sequence: sequence, Hash: c.Hashes[sequence-c.Before.Sequence-1]}
 }
 
-// FirstWrong returns the first record that another chain does not have, or 0. The function has reports whether that chain has a
-// record. If it has one, it also has all earlier ones, so FirstWrong does a binary search.
+// FirstWrong returns the first record that another chain lacks, or 0. The callback reports whether that chain has a
+// record. A chain that has one record also has all earlier ones, so this is a binary search.
 func (c *Chain) FirstWrong(has func(audit.Head) bool) uint64 {
 	if len(c.Hashes) == 0 || has(c.Head(c.Last())) {
 		return 0

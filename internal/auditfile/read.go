@@ -30,7 +30,7 @@ func inspect(path string, wholly bool, log *slog.Logger) (segment, error) {
 	}
 	defer f.Close()
 	if err = makePrivate(f, log); err == nil {
-		err = g.mend(f, log)
+		err = g.trimPartialLine(f, log)
 	}
 	if err != nil {
 		return g, err
@@ -55,7 +55,7 @@ func makePrivate(f *os.File, log *slog.Logger) error {
 	}
 	if info.Mode().Perm()&0o077 != 0 {
 		if plainfile.Others(info) != 0 {
-			log.Warn("an audit file could be read by others than its owner: this is no longer possible", "file", f.Name(), "mode", info.Mode())
+			log.Warn("an audit file was readable by other users: its mode was corrected", "file", f.Name(), "mode", info.Mode())
 		}
 		if err := f.Chmod(0o600); err != nil {
 			return err
@@ -67,8 +67,8 @@ func makePrivate(f *os.File, log *slog.Logger) error {
 	return plainfile.Private(f.Name(), info)
 }
 
-// mend sets the size of the file, and removes a last line without its line feed.
-func (g *segment) mend(f *os.File, log *slog.Logger) error {
+// trimPartialLine sets the size of the file, and removes a last line that lacks its line feed.
+func (g *segment) trimPartialLine(f *os.File, log *slog.Logger) error {
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
@@ -176,8 +176,8 @@ func (g *segment) readLast(f io.ReaderAt) error {
 	return nil
 }
 
-// Read returns consecutive entries from the one with the number on, or from the first after it, and the head before them: about
-// as many as take up most bytes in the file, at least one. It returns none if there are none.
+// Read returns consecutive entries, and the head before them. They begin at the given number, or at the next one that
+// is stored. It reads about most bytes of the file, and at least one entry if there is any.
 func (s *Store) Read(from uint64, most int) (before audit.Head, entries []audit.Entry, err error) {
 	for range 3 {
 		g, ok := s.find(from)
@@ -204,7 +204,7 @@ func (s *Store) find(from uint64) (segment, bool) {
 	return segment{}, false
 }
 
-var errDisorder = errors.New("it is not as it was written")
+var errDisorder = errors.New("the file has changed since it was written")
 
 // read is Store.Read for a file that has the record from.
 func (g *segment) read(from uint64, most int) (before audit.Head, entries []audit.Entry, err error) {

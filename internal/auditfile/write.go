@@ -20,7 +20,7 @@ const usualLine = 384
 func (s *Store) Append(before audit.Head, entries []audit.Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.agree(before, entries); err != nil {
+	if err := s.setAsideIfWrong(before, entries); err != nil {
 		return err
 	}
 	head := s.head()
@@ -54,15 +54,15 @@ func (s *Store) Append(before audit.Head, entries []audit.Entry) error {
 	return nil
 }
 
-// agree renames the newest file if its last record is not the one that the cluster has.
-func (s *Store) agree(before audit.Head, entries []audit.Entry) error {
+// setAsideIfWrong renames the newest file if its last record differs from the cluster's.
+func (s *Store) setAsideIfWrong(before audit.Head, entries []audit.Entry) error {
 	for len(s.segments) > 0 {
 		head := s.head()
 		if head == before || head.Sequence < before.Sequence || !contradicts(head, before, entries) {
 			return nil
 		}
 		last := s.segments[len(s.segments)-1]
-		if err := s.setAside(last.path, errOther); err != nil {
+		if err := s.setAside(last.path, errDiffers); err != nil {
 			return err
 		}
 		s.segments = s.segments[:len(s.segments)-1]
@@ -70,7 +70,7 @@ func (s *Store) agree(before audit.Head, entries []audit.Entry) error {
 	return nil
 }
 
-var errOther = errors.New("its last record is not the one that the cluster has")
+var errDiffers = errors.New("its last record is not the one that the cluster has")
 
 // contradicts reports whether the record of head has another hash in before or entries.
 func contradicts(head, before audit.Head, entries []audit.Entry) bool {
@@ -126,7 +126,7 @@ func (s *Store) start(before audit.Head, entries []audit.Entry) error {
 		return err
 	}
 	if h.MissingFrom != 0 {
-		s.o.Logger.Warn("audit records are missing here: other nodes are asked for them",
+		s.o.Logger.Warn("audit records are missing here: fetching them from other nodes",
 			"from", h.MissingFrom, "to", before.Sequence)
 	}
 	s.segments = append(s.segments, g)
@@ -189,7 +189,7 @@ func (s *Store) Fill(before audit.Head, entries []audit.Entry) error {
 	return nil
 }
 
-var errOverlap = errors.New("the audit records are stored already, or do not fit to those that are")
+var errOverlap = errors.New("the audit records are stored already, or do not fit between the stored ones")
 
 // fits returns an error if a file with the given heads cannot be inserted before the segment with the index at.
 func (s *Store) fits(at int, before, last audit.Head) error {
@@ -201,7 +201,7 @@ func (s *Store) fits(at int, before, last audit.Head) error {
 	}
 	if at > 0 && s.segments[at-1].last.Sequence == before.Sequence && s.segments[at-1].last.Hash != before.Hash {
 		// The new records are right. "audit verify" finds the first wrong one.
-		s.o.Logger.Error("an audit file is not as the cluster has it", "file", s.segments[at-1].path, "record", before.Sequence)
+		s.o.Logger.Error("an audit file differs from the cluster's audit chain", "file", s.segments[at-1].path, "record", before.Sequence)
 	}
 	return nil
 }

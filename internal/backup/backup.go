@@ -32,7 +32,7 @@ type Backup struct {
 type Meta struct {
 	// Created is by the clock of the machine that wrote the backup.
 	Created time.Time `json:"created"`
-	// CompleteBefore is a time such that the backup has every revocation that was confirmed before it. See Cutoff.
+	// The backup has every revocation that was confirmed before CompleteBefore. See Cutoff.
 	CompleteBefore time.Time `json:"completeBefore"`
 	// WithSessions reports whether the sessions are included.
 	WithSessions bool `json:"withSessions"`
@@ -45,7 +45,7 @@ type Meta struct {
 	// Term and LastIndex identify the last log entry of a stopped node.
 	Term      uint64 `json:"term"`
 	LastIndex uint64 `json:"lastIndex"`
-	// LateKeys and LateAPITokens count what the entries after CommitIndex have ended.
+	// LateKeys and LateAPITokens count the keys and API tokens that entries after CommitIndex have ended.
 	LateKeys      int `json:"lateKeys"`
 	LateAPITokens int `json:"lateApiTokens"`
 }

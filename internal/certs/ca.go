@@ -30,7 +30,7 @@ const (
 const (
 	year        = 365 * 24 * time.Hour
 	minValidity = time.Minute
-	// backdated is how far back a certificate's life begins, as the clock of a node that checks it may be behind.
+	// backdated is how long before its creation a certificate becomes valid, since other clocks may be behind.
 	backdated = 5 * time.Minute
 	// maxCommonName is the longest common name in characters (RFC 5280, A.1, ub-common-name).
 	maxCommonName = 64
@@ -86,8 +86,8 @@ func NewCAFor(validFor time.Duration, now func() time.Time) (*CA, error) {
 	return &CA{*own, now}, nil
 }
 
-// OpenCA reads the CA that Write wrote to the folder dir. now is its clock; time.Now if nil. If others than the owner can read the key,
-// the error wraps plainfile.ErrOpen.
+// OpenCA reads the CA that Write wrote to the folder dir. now is its clock; time.Now if nil. If other users can read
+// the key, the error wraps plainfile.ErrOpen.
 func OpenCA(dir string, now func() time.Time) (*CA, error) {
 	if now == nil {
 		now = time.Now
@@ -204,7 +204,7 @@ func newTemplate(now time.Time, validFor time.Duration) *x509.Certificate {
 	return &x509.Certificate{BasicConstraintsValid: true, NotBefore: now.Add(-backdated), NotAfter: now.Add(validFor).Truncate(time.Second)}
 }
 
-// newPair makes a key, and a certificate for it that by has signed. If by is nil, the certificate signs itself.
+// newPair creates a key and its certificate, signed by the pair by. If by is nil, the certificate is self-signed.
 func newPair(template *x509.Certificate, by *Pair) (*Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

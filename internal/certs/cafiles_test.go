@@ -67,7 +67,7 @@ func TestExistingFilesAreNotOverwritten(t *testing.T) {
 		dir := t.TempDir()
 		path := filepath.Join(dir, name)
 		must(t, os.WriteFile(path, []byte("before"), 0o600))
-		refused(t, ca.Write(dir), fs.ErrExist, path, "was left as it is")
+		refused(t, ca.Write(dir), fs.ErrExist, path, "was not changed")
 		refused(t, newLeaf(t, ca).Write(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key")), fs.ErrExist, path)
 		if b, err := os.ReadFile(path); err != nil || string(b) != "before" {
 			t.Errorf("%s: %q, %v", name, b, err)

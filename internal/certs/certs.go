@@ -1,8 +1,7 @@
-// Package certs has the certificates of nodes and clients: a small CA that issues them, and Source, by which a process uses its own.
+// Package certs has a small CA that issues the certificates of nodes and clients, and Source, which loads a process's own.
 //
-// A Source reads new certificates from the same files while the process runs. They count for connections that are made later. Files
-// with a fault change nothing, so a pair that is copied half does no harm. A server calls Run; a client reads the files when it
-// connects.
+// A Source reloads its files while the process runs, and uses new certificates for later connections. Invalid files are ignored, so
+// a half-copied pair does no harm. A server calls Run to reload them; a client reloads them when it connects.
 package certs
 
 import (
@@ -52,7 +51,7 @@ type Options struct {
 	Now func() time.Time
 }
 
-// Source has the certificates that were last read without a fault. It is safe for concurrent use, and does not print the key.
+// Source has the last valid certificates that it has read. It is safe for concurrent use, and does not print the key.
 type Source struct {
 	files    Files
 	log      *slog.Logger
@@ -60,14 +59,14 @@ type Source struct {
 	interval time.Duration
 
 	current atomic.Pointer[material]
-	fault   atomic.Pointer[error] // what was wrong with the files when they were last read; of nil for nothing
+	fault   atomic.Pointer[error] // the result of the last read; points to nil if it succeeded
 	clients clients
 
 	mu     sync.Mutex // held while the files are read
 	readAt time.Time
 }
 
-// material is what the files had. It is never changed.
+// material is the parsed content of the files. It is immutable.
 type material struct {
 	own   tls.Certificate     // empty for a client without one
 	chain []*x509.Certificate // of own
@@ -96,7 +95,7 @@ func Open(files Files, o Options) (*Source, error) {
 	return s, nil
 }
 
-// Run reads the files again and again until ctx ends, and logs once a day if a certificate expires soon. It returns nil.
+// Run reloads the files periodically until ctx ends, and logs once a day if a certificate expires soon. It returns nil.
 func (s *Source) Run(ctx context.Context) error {
 	t := time.NewTicker(s.interval)
 	defer t.Stop()
@@ -122,13 +121,13 @@ func (s *Source) remind(ctx context.Context, now time.Time) bool {
 	if left > min(life/3, 30*24*time.Hour) {
 		return false
 	}
-	s.log.WarnContext(ctx, "a certificate expires soon: put a new one in its place; the node reads it without a restart",
+	s.log.WarnContext(ctx, "a certificate expires soon: replace its file; the node reads it without a restart",
 		"file", file, "expires", date(at), "days_left", int(left.Hours()/24))
 	return true
 }
 
-// Reload reads the files now. If they have a fault, what was read before still counts, and the error says what is wrong, as Open's
-// does. The same fault is logged once.
+// Reload reads the files now. If they are invalid, the earlier certificates stay in use, and the error is like that of
+// Open. Each problem is logged only once.
 func (s *Source) Reload(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,15 +155,15 @@ func (s *Source) reload(ctx context.Context) error {
 	switch {
 	case err != nil:
 		if before == nil || before.Error() != err.Error() {
-			s.log.WarnContext(ctx, "the files of the certificates have a fault: the certificates that were read before still count", "err", err)
+			s.log.WarnContext(ctx, "the certificate files are invalid: the earlier certificates stay in use", "err", err)
 		}
 		return err
 	case !m.equal(s.current.Load()):
 		s.current.Store(m)
 		at, file := s.Expiry()
-		s.log.InfoContext(ctx, "new certificates count from now on", "first_to_expire", file, "expires", date(at))
+		s.log.InfoContext(ctx, "new certificates are in use", "first_to_expire", file, "expires", date(at))
 	case before != nil:
-		s.log.InfoContext(ctx, "the files of the certificates are as they were before the fault")
+		s.log.InfoContext(ctx, "the certificate files are valid again")
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func TestUnacceptableFilesAreRefused(t *testing.T) {
 		"key for all":         {mode(0o644), plainfile.ErrOpen, "tls.key has mode 0644"},
 		"key others write to": {mode(0o602), plainfile.ErrOpen, "tls.key has mode 0602"},
 		"expired":             {at(366 * 24 * time.Hour), nil, "tls.crt: the certificate has expired: it was valid until 2027-11-24T12:00:00Z"},
-		"not yet valid":       {at(-time.Hour), nil, "tls.crt: the certificate is not yet valid: it is from 2026-11-24T11:55:00Z on"},
+		"not yet valid":       {at(-time.Hour), nil, "tls.crt: the certificate is not yet valid: it starts at 2026-11-24T11:55:00Z"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r.setTime(today)
@@ -145,7 +145,7 @@ func TestInvalidFilesAreIgnoredAndLoggedOnce(t *testing.T) {
 		}
 	}
 	log.want(t, "is not the key of", 1)
-	log.want(t, "that were read before still count", 1)
+	log.want(t, "earlier certificates stay in use", 1)
 	if s.Certificate() != before {
 		t.Error("a certificate without its key is used")
 	}
@@ -162,7 +162,7 @@ func TestInvalidFilesAreIgnoredAndLoggedOnce(t *testing.T) {
 	r.bundle(f, ca)
 	reload(t, s)
 	reload(t, s)
-	log.want(t, "new certificates count from now on", 1)
+	log.want(t, "new certificates are in use", 1)
 	log.want(t, "PRIVATE", 0)
 	if s.Certificate() == before {
 		t.Error("the new certificate is not used")
@@ -210,7 +210,7 @@ func TestFilesThatAreRestoredUnchangedAreLogged(t *testing.T) {
 	must(t, os.Rename(f.Key+".away", f.Key))
 	reload(t, s)
 	reload(t, s)
-	log.want(t, "as they were before the fault", 1)
+	log.want(t, "are valid again", 1)
 	log.want(t, "new certificates", 0)
 }
 

@@ -80,9 +80,9 @@ func (c *peekedConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// awaitAnswer waits for the node's first record after the handshake, and returns the error if that is an alert: with TLS 1.3 the node
-// refuses a client's certificate only then. A request that was sent before would fail in a way that does not show whether the node
-// got it.
+// awaitAnswer waits for the node's first record after the handshake, and returns an error if that is an alert. With TLS
+// 1.3, this is when a node refuses a client's certificate. If a request were sent earlier, its error would not show
+// whether the node had received it.
 func (c *peekedConn) awaitAnswer(secured *tls.Conn) error {
 	if err := c.SetReadDeadline(time.Now().Add(answerTimeout)); err != nil {
 		return err
@@ -125,7 +125,7 @@ func (s *Source) Explain(err error) error {
 		return err
 	}
 	if fault := *s.fault.Load(); fault != nil {
-		reason += "; this side's files have a fault, so older certificates were used: " + fault.Error()
+		reason += "; the local certificate files are invalid, so older certificates were used: " + fault.Error()
 	}
 	return &HandshakeError{reason, err}
 }
@@ -138,13 +138,13 @@ func (s *Source) reason(err error) string {
 		if string(record.RecordHeader[:]) == "HTTP/" {
 			return "the node speaks plain HTTP, not TLS: is that the address of its probes, or is its TLS off?"
 		}
-		return "what answers does not speak TLS: is there a Keyquorum node at this address?"
+		return "the server does not speak TLS: is there a Keyquorum node at this address?"
 	}
 	if refused, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return "the node's certificate is not accepted: " + s.whyNotAccepted(refused.Err)
 	}
 	if errors.Is(err, errNotNode) || errors.Is(err, identity.ErrNoIdentity) {
-		return "what answers is not a node of a cluster: " + err.Error()
+		return "the server is not a node of a cluster: " + err.Error()
 	}
 	if remote, ok := errors.AsType[*net.OpError](err); ok && remote.Op == "remote error" {
 		return s.alertReason(remote.Err.Error())
@@ -167,13 +167,13 @@ func (s *Source) whyNotAccepted(err error) string {
 			return "it, or the CA that signed it, " + expired.Error()
 		}
 		if invalid.Reason == x509.IncompatibleUsage {
-			return "it is not for serving: is it a client's?"
+			return "it is not a server certificate: is it a client's?"
 		}
 	}
 	return err.Error()
 }
 
-// hosts returns those that a certificate is for.
+// hosts returns the hosts that a certificate is valid for.
 func hosts(cert *x509.Certificate) string {
 	list := slices.Clone(cert.DNSNames)
 	for _, ip := range cert.IPAddresses {
@@ -213,7 +213,7 @@ func (s *Source) alertReason(text string) string {
 	return ""
 }
 
-// ownFault returns what is wrong with the own certificate, as far as this side can tell.
+// ownFault returns what is wrong with this process's certificate, as far as it can tell.
 func (s *Source) ownFault() string {
 	cert := s.Certificate()
 	if cert == nil {

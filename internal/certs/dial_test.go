@@ -200,7 +200,7 @@ func TestAFailedHandshakeSaysWhatIsWrong(t *testing.T) {
 		told   string
 	}{
 		"plain HTTP":            {app, "n1", speaking("HTTP/1.1 400 Bad Request\r\n\r\n"), "the node speaks plain HTTP"},
-		"something else":        {app, "n1", speaking("SSH-2.0-OpenSSH_10"), "what answers does not speak TLS"},
+		"something else":        {app, "n1", speaking("SSH-2.0-OpenSSH_10"), "the server does not speak TLS"},
 		"TLS 1.2":               {app, "n1", serving(tls12), "does not speak TLS 1.3"},
 		"another CA":            {app, "n1", serve(r.source(r.node(otherCA, "n1"), ca)), "is not accepted: no CA in "},
 		"another host":          {app, "n2", serve(n1), "is not accepted: it is not for n2, but for n1, 127.0.0.1"},
@@ -263,7 +263,7 @@ func TestAServerThatIsNotANodeIsRefused(t *testing.T) {
 		"no URI of the form keyquorum://ROLE/NAME": func(*x509.Certificate) {},
 	} {
 		_, err := dial(t, app, "n1", serving(own.source(r, change).Server(certs.Anyone)))
-		if err == nil || !strings.Contains(err.Error(), "what answers is not a node of a cluster: ") || !strings.Contains(err.Error(), told) {
+		if err == nil || !strings.Contains(err.Error(), "the server is not a node of a cluster: ") || !strings.Contains(err.Error(), told) {
 			t.Errorf("%v, want %q", err, told)
 		}
 	}
@@ -271,7 +271,7 @@ func TestAServerThatIsNotANodeIsRefused(t *testing.T) {
 		node(c)
 		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	})
-	if _, err := dial(t, app, "n1", serving(notForServing.Server(certs.Anyone))); err == nil || !strings.Contains(err.Error(), "it is not for serving") {
+	if _, err := dial(t, app, "n1", serving(notForServing.Server(certs.Anyone))); err == nil || !strings.Contains(err.Error(), "it is not a server certificate") {
 		t.Error(err)
 	}
 }
@@ -284,7 +284,7 @@ func TestAFailedHandshakeReportsInvalidLocalFiles(t *testing.T) {
 	must(t, os.WriteFile(f.CA, []byte("rubbish"), 0o600))
 	r.setTime(today.Add(certs.Interval))
 	_, err := dial(t, app, "n2", serving(r.source(r.node(ca, "n1"), ca).Server(certs.Anyone)))
-	for _, told := range []string{"it is not for n2", "this side's files have a fault", "ca.crt: it has no certificate in PEM"} {
+	for _, told := range []string{"it is not for n2", "local certificate files are invalid", "ca.crt: it has no certificate in PEM"} {
 		if err == nil || !strings.Contains(err.Error(), told) {
 			t.Errorf("%v, want %q", err, told)
 		}

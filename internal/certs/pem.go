@@ -13,7 +13,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
-// maxFile is far more than a key, a chain or the CAs of a cluster have, in bytes.
+// maxFile limits a PEM file in bytes. It is far more than a key, a chain or a cluster's CAs need.
 const maxFile = 256 << 10
 
 const pemCertificate = "CERTIFICATE"
@@ -103,14 +103,14 @@ func checkCA(cert *x509.Certificate) error {
 	return nil
 }
 
-// checkTime returns an error if a certificate is not valid now. The error is worded to follow what names the certificate. It does not
-// have the time, so that it stays the same.
+// checkTime returns an error if a certificate is not valid now. The error is worded to follow the certificate's name.
+// It omits the current time, so that repeated errors are equal.
 func checkTime(cert *x509.Certificate, now time.Time) error {
 	switch {
 	case now.After(cert.NotAfter):
 		return fmt.Errorf("has expired: it was valid until %s, by this machine's clock", date(cert.NotAfter))
 	case now.Before(cert.NotBefore):
-		return fmt.Errorf("is not yet valid: it is from %s on, by this machine's clock", date(cert.NotBefore))
+		return fmt.Errorf("is not yet valid: it starts at %s, by this machine's clock", date(cert.NotBefore))
 	}
 	return nil
 }

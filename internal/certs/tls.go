@@ -13,9 +13,9 @@ import (
 type Callers int
 
 const (
-	// NodesOnly are members of the cluster: the certificate is of a trusted CA, and has the role node.
+	// NodesOnly admits members of the cluster: certificates from a trusted CA with the role node.
 	NodesOnly Callers = iota
-	// Identified are those with a certificate of a trusted CA and any role.
+	// Identified admits certificates from a trusted CA with any role.
 	Identified
 	// Anyone includes callers without a certificate. If there is one, it must be as for Identified.
 	Anyone
@@ -121,7 +121,7 @@ func (s *Source) checkNode(name string, hosts []string) error {
 		return err
 	}
 	if id, _ := identity.OfCertificate(chain[0]); id.Name != name {
-		return fmt.Errorf("it is the certificate of node %q, and this node is %q: say --name %[1]s, or issue one for this node", id.Name, name)
+		return fmt.Errorf("it is the certificate of node %q, and this node is %q: pass --name %[1]s, or issue one for this node", id.Name, name)
 	}
 	for _, host := range hosts {
 		if err := chain[0].VerifyHostname(host); err != nil {

@@ -1,4 +1,4 @@
-// Package conns keeps track of open network connections. It bounds how many others can open at a port, and closes all
+// Package conns keeps track of open network connections. It limits how many can be open at a port, and closes all
 // connections of a component at once.
 package conns
 
@@ -14,9 +14,9 @@ import (
 // Set is a set of open connections. The zero value has no limits. Set the fields before the first use; the methods are
 // safe for concurrent use.
 type Set struct {
-	// Max is how many connections can be open at a time, and MaxPerHost how many of them with one host; 0 for no limit.
-	// A new connection is not refused, which would let whoever holds all of them keep everybody else out: it takes the
-	// place of the one that has been idle for the longest. Only if all others are busy, the new one is closed.
+	// Max limits the open connections, and MaxPerHost those with one host; 0 for no limit. At a limit, a new connection
+	// replaces the one that has been idle longest. Refusing it instead would let whoever holds all connections lock
+	// everybody else out. The new one is closed only if all others are busy.
 	Max, MaxPerHost int
 	// Full is called when a connection is closed because of a limit, at most once in 10 s. It must neither block nor use
 	// the set. It may be nil.
@@ -33,7 +33,7 @@ type Conn struct {
 	net.Conn
 	set  *Set
 	host string
-	// idle is since when the connection has been idle, in nanoseconds since the process started; busy if it is not.
+	// idle is when the connection became idle, in nanoseconds since the process started; busy while it is in use.
 	idle atomic.Int64
 }
 
@@ -41,7 +41,7 @@ const busy = math.MaxInt64
 
 var started = time.Now()
 
-// Add puts a connection into the set. The result takes its place. If the set is closed, so is the connection.
+// Add puts a connection into the set. Use the result in its place. If the set is closed, so is the connection.
 func (s *Set) Add(c net.Conn) *Conn {
 	added := &Conn{Conn: c, set: s, host: c.RemoteAddr().String()}
 	if host, _, err := net.SplitHostPort(added.host); err == nil {

@@ -206,7 +206,7 @@ func (c *checked) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(v) != 8 {
-		return 0, fmt.Errorf("%q holds %d bytes, which are no number", key, len(v))
+		return 0, fmt.Errorf("%q holds %d bytes, which are not a number", key, len(v))
 	}
 	return binary.BigEndian.Uint64(v), nil
 }

@@ -100,7 +100,7 @@ func (d *Dir) open() error {
 	id, err := readIdentity(d.file(identityFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return d.found()
+		return d.createIdentity()
 	case err != nil:
 		return err
 	}
@@ -124,7 +124,7 @@ func (d *Dir) ensure() error {
 		return err
 	}
 	if owner, _ := plainfile.Owner(info); owner == os.Geteuid() && plainfile.Others(info) != 0 {
-		d.log.Warn("others than its owner can read the data directory: mode 0700 is enough", "path", d.path)
+		d.log.Warn("other users can read the data directory: mode 0700 is enough", "path", d.path)
 	}
 	return nil
 }
@@ -136,8 +136,8 @@ func (d *Dir) make() error {
 	return plainfile.Sync(filepath.Dir(d.path))
 }
 
-// found gives an empty directory an identity.
-func (d *Dir) found() error {
+// createIdentity gives an empty directory an identity.
+func (d *Dir) createIdentity() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
 		return fmt.Errorf("it cannot be read: %w", err)
@@ -146,7 +146,7 @@ func (d *Dir) found() error {
 		switch e.Name() {
 		case lockFile, identityFile + tmpSuffix, "lost+found":
 		default:
-			return fmt.Errorf("it is %w: %s is gone and %s is there: put %[2]s back, or, if this is a former member, "+
+			return fmt.Errorf("it is %w: %s is missing, although %s exists: put %[2]s back, or, if this is a former member, "+
 				"empty the directory and let it join as a new member; if it is not Keyquorum's, name another directory",
 				ErrDamaged, identityFile, e.Name())
 		}
@@ -170,7 +170,7 @@ func (d *Dir) checkStore() error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	case d.id.Store:
-		return fmt.Errorf("it is %w: %s is gone, and with it what this member has voted and acknowledged: put it back, or "+
+		return fmt.Errorf("it is %w: %s is missing, and with it this member's votes and log: put it back, or "+
 			"empty the directory and let it join as a new member", ErrDamaged, storeFile)
 	}
 	return nil

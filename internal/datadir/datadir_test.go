@@ -143,12 +143,12 @@ func TestRefusedDirectories(t *testing.T) {
 		"identity gone": {
 			spoil: func(t *testing.T, path string) { must(t, os.Remove(filepath.Join(path, "node.json"))) },
 			want:  datadir.ErrDamaged,
-			words: []string{"node.json is gone", "raft.db", "empty the directory"},
+			words: []string{"node.json is missing", "raft.db", "empty the directory"},
 		},
 		"store gone": {
 			spoil: func(t *testing.T, path string) { must(t, os.Remove(filepath.Join(path, "raft.db"))) },
 			want:  datadir.ErrDamaged,
-			words: []string{"raft.db is gone", "empty the directory"},
+			words: []string{"raft.db is missing", "empty the directory"},
 		},
 		"somebody else's": {
 			spoil: func(t *testing.T, path string) {

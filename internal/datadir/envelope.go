@@ -30,13 +30,13 @@ var (
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
 
-// seal appends the checksum of b to b.
-func seal(b []byte) []byte {
+// appendChecksum appends the checksum of b to b.
+func appendChecksum(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(b, crc64.Checksum(b, crcTable))
 }
 
-// unseal checks the checksum at the end of b, and returns b without it.
-func unseal(b []byte) ([]byte, error) {
+// cutChecksum checks the checksum at the end of b, and returns b without it.
+func cutChecksum(b []byte) ([]byte, error) {
 	n := len(b) - checksumSize
 	if n < 0 {
 		return nil, errShape
@@ -61,13 +61,13 @@ func encodeEntry(l *raft.Log) ([]byte, error) {
 	b = binary.BigEndian.AppendUint32(b, uint32(len(l.Extensions)))
 	b = append(b, l.Extensions...)
 	b = append(b, l.Data...)
-	return seal(b), nil
+	return appendChecksum(b), nil
 }
 
 // decodeEntry decodes an envelope into l. It must be the envelope of the entry at index. Empty data and extensions become nil.
 // l refers to parts of b.
 func decodeEntry(b []byte, index uint64, l *raft.Log) error {
-	b, err := unseal(b)
+	b, err := cutChecksum(b)
 	switch {
 	case err != nil:
 		return err

@@ -73,7 +73,7 @@ func parseIdentity(b []byte) (identity, error) {
 		return identity{}, err
 	}
 	if only.Format > Format {
-		return identity{}, fmt.Errorf("it is %w: %d, and this version reads up to %d: start the version that wrote it, or a later one",
+		return identity{}, fmt.Errorf("it is %w (%d), and this version reads up to format %d: start the version that wrote it, or a later one",
 			ErrFormat, only.Format, Format)
 	}
 	var id identity

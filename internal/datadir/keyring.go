@@ -24,14 +24,14 @@ type Keyring interface {
 // wraps that of k, and with it fault.ErrKeyring.
 func (d *Dir) CheckKeyring(k Keyring) error {
 	if err := d.checkProofs(k); err != nil {
-		return fmt.Errorf("data directory %s: it was made under another keyring than this one: start the node with the "+
+		return fmt.Errorf("data directory %s: it was created with a different keyring: start the node with the "+
 			"keyring of its cluster; or, if it has never joined one, move the directory away: %w", d.path, err)
 	}
 	return d.NoteKeyring(k)
 }
 
-// checkProofs returns nil if there are no proofs yet. One proof must be valid, and no other may be from a key that differs in k
-// under the same id, as after damage to the keyring's file.
+// checkProofs returns nil if there are no proofs yet. Otherwise one proof must be valid, and none may show that k has a
+// different master key under the same id, as after damage to the keyring's file.
 func (d *Dir) checkProofs(k Keyring) error {
 	check := func(proof []byte) error { return k.CheckProof(proofPurpose, d.id.ID, proof) }
 	held := k.IDs()

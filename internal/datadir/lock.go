@@ -24,7 +24,7 @@ func (d *Dir) hold() error {
 		holder := holderOf(f)
 		_ = f.Close()
 		if errors.Is(err, ErrInUse) {
-			return fmt.Errorf("it is %w by %s: stop that one first, or name another directory", ErrInUse, holder)
+			return fmt.Errorf("it is %w by %s: stop that process first, or name another directory", ErrInUse, holder)
 		}
 		return err
 	}

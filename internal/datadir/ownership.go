@@ -13,7 +13,7 @@ import (
 func openOwn(path string, flag int) (*os.File, error) {
 	f, err := plainfile.OpenFile(path, flag, 0o600)
 	if errors.Is(err, plainfile.ErrNotRegular) {
-		return nil, notLeft(err)
+		return nil, foreignFile(err)
 	}
 	if err != nil {
 		return nil, err
@@ -32,8 +32,8 @@ func openOwn(path string, flag int) (*os.File, error) {
 func checkOwn(path string, info fs.FileInfo) error {
 	self := os.Geteuid()
 	if owner, ok := plainfile.Owner(info); ok && owner != self {
-		return fmt.Errorf("%w: %s belongs to user %d, and this process runs as user %d: run it as user %[3]d, or, if it is "+
-			"to go on as user %[4]d, chown -R %[4]d %[2]s", ErrPermissions, path, owner, self)
+		return fmt.Errorf("%w: %s belongs to user %d, and this process runs as user %d: run it as user %[3]d, or "+
+			"give the files to user %[4]d with chown -R %[4]d %[2]s", ErrPermissions, path, owner, self)
 	}
 	return checkOthers(path, info)
 }
@@ -49,7 +49,7 @@ func checkVolume(path string, info fs.FileInfo) error {
 
 func checkOthers(path string, info fs.FileInfo) error {
 	if plainfile.Others(info)&2 != 0 {
-		return fmt.Errorf("%w: the mode %04o of %s lets others than its owner write to it: chmod %s %[3]s",
+		return fmt.Errorf("%w: the mode %04o of %s lets other users write to it: chmod %s %[3]s",
 			ErrPermissions, info.Mode().Perm(), path, map[bool]string{true: "0700", false: "0600"}[info.IsDir()])
 	}
 	return nil
@@ -58,7 +58,7 @@ func checkOthers(path string, info fs.FileInfo) error {
 // checkFile checks that path is a regular file, and then the same as checkOwn.
 func checkFile(path string, info fs.FileInfo) error {
 	if err := plainfile.Check(path, info); err != nil {
-		return notLeft(err)
+		return foreignFile(err)
 	}
 	return checkOwn(path, info)
 }
@@ -70,12 +70,12 @@ func checkFolder(path string) error {
 		return err
 	}
 	if !info.IsDir() {
-		return notLeft(fmt.Errorf("%s is not a directory", path))
+		return foreignFile(fmt.Errorf("%s is not a directory", path))
 	}
 	return checkOwn(path, info)
 }
 
-// notLeft says what to do about a file that this program cannot have created.
-func notLeft(err error) error {
-	return fmt.Errorf("%w: %w: find out who put it there, and remove it or put the member's own back", ErrDamaged, err)
+// foreignFile says what to do about a file that this program cannot have created.
+func foreignFile(err error) error {
+	return fmt.Errorf("%w: %w: find out who put it there, and remove it or restore the member's own file", ErrDamaged, err)
 }

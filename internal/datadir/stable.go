@@ -42,12 +42,12 @@ func (s stable) encode() []byte {
 		b = binary.BigEndian.AppendUint32(b, uint32(len(s[k])))
 		b = append(b, s[k]...)
 	}
-	return seal(b)
+	return appendChecksum(b)
 }
 
 // decodeStable decodes a stable record. The error wraps ErrFormat if the record is intact and has another format.
 func decodeStable(b []byte) (stable, error) {
-	b, err := unseal(b)
+	b, err := cutChecksum(b)
 	if err != nil {
 		return nil, err
 	}

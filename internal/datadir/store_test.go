@@ -211,7 +211,7 @@ func TestForeignFilesAreLeftAlone(t *testing.T) {
 			newer := stable{"CurrentTerm": make([]byte, 8)}.encode()
 			newer[len(stableMagic)+1] = storeFormat + 1
 			update(t, path, func(tx *bbolt.Tx) error {
-				return tx.Bucket([]byte("conf")).Put([]byte(stableKey), seal(newer[:len(newer)-checksumSize]))
+				return tx.Bucket([]byte("conf")).Put([]byte(stableKey), appendChecksum(newer[:len(newer)-checksumSize]))
 			})
 		}, ErrFormat},
 		{"a bucket more", func(t *testing.T, path string) {

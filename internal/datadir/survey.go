@@ -106,7 +106,7 @@ func readMeta(r io.ReaderAt, id int) (m [metaSum]byte, err error) {
 	h.Write(m[:])
 	switch {
 	case native.Uint32(m[0:]) != metaMagic || native.Uint64(p[0:]) != uint64(id) || native.Uint16(p[8:]) != metaPage:
-		return m, errors.New("is none")
+		return m, errors.New("is not a meta page")
 	case native.Uint64(p[pageHead+metaSum:]) != h.Sum64():
 		return m, errors.New("its checksum does not match")
 	case native.Uint32(m[4:]) != metaVersion || native.Uint32(m[8:]) != pageSize:
@@ -126,7 +126,7 @@ func (w *walker) page(id uint64) (page, error) {
 	}
 	n := 1 + uint64(native.Uint32(head[12:]))
 	if native.Uint64(head[:]) != id || n > w.high-id {
-		return nil, fmt.Errorf("page %d is another one", id)
+		return nil, fmt.Errorf("page %d has the id of another page", id)
 	}
 	for i := id; i < id+n; i++ {
 		if w.seen[i] {
@@ -170,7 +170,7 @@ func (w *walker) tree(id uint64, lo, hi []byte, visit func(element) error) error
 // bucket visits one of the two buckets that raft-boltdb uses.
 func (w *walker) bucket(e element, s *survey) error {
 	if e.flags != bucketElement || len(e.value) < bucketHead {
-		return fmt.Errorf("%q is no bucket", e.key)
+		return fmt.Errorf("%q is not a bucket", e.key)
 	}
 	visit := s.log
 	switch string(e.key) {
@@ -178,7 +178,7 @@ func (w *walker) bucket(e element, s *survey) error {
 		visit = s.conf
 	case "logs":
 	default:
-		return fmt.Errorf("%q is no bucket of this store", e.key)
+		return fmt.Errorf("%q is not a bucket of this store", e.key)
 	}
 	if root := native.Uint64(e.value); root != 0 {
 		return w.tree(root, nil, nil, visit)
@@ -189,7 +189,7 @@ func (w *walker) bucket(e element, s *survey) error {
 // inline visits a bucket that is so small that its only page is inside its parent's page.
 func inline(p page, visit func(element) error) error {
 	if len(p) < pageHead || p.kind() != leafPage {
-		return errors.New("an inline bucket is no leaf")
+		return errors.New("an inline bucket is not a leaf")
 	}
 	elements, err := p.elements(nil, nil)
 	for _, e := range elements {
@@ -215,7 +215,7 @@ func (s *survey) conf(e element) error {
 
 func (s *survey) log(e element) error {
 	if e.flags != 0 || len(e.key) != 8 {
-		return fmt.Errorf("%q is no key of a log entry", e.key)
+		return fmt.Errorf("%q is not the key of a log entry", e.key)
 	}
 	key := binary.BigEndian.Uint64(e.key)
 	var raw, l raft.Log
@@ -234,8 +234,8 @@ func (s *survey) log(e element) error {
 	return nil
 }
 
-// entries returns the entries up to the tail. behind is the last entry after the tail, if a crash has interrupted their
-// deletion.
+// entries returns the entries up to the tail. If a crash interrupted the deletion of later entries, behind is the last
+// of those.
 func (s *survey) entries() (log spans, behind uint64, err error) {
 	if len(s.tail) != 8 {
 		return nil, 0, errShape
@@ -249,7 +249,7 @@ func (s *survey) entries() (log spans, behind uint64, err error) {
 		}
 	}
 	if log.last() != last {
-		return nil, 0, fmt.Errorf("it ends at entry %d and should at %d", log.last(), last)
+		return nil, 0, fmt.Errorf("it ends at entry %d, but should end at %d", log.last(), last)
 	}
 	return log, behind, nil
 }

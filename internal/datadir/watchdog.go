@@ -38,8 +38,8 @@ func once(f func(error)) func(error) {
 	return func(err error) { o.Do(func() { f(err) }) }
 }
 
-// steps is the number of parts into which the limit is divided. If a process or a machine is paused for some time, only one
-// step has passed when it continues, and not all of them: the disk is not to blame for the rest.
+// The limit is counted down in this many steps. A pause of the process or machine then costs only one step, however
+// long it lasts, and is not blamed on the disk.
 const steps = 10
 
 // guard watches one write, until the returned function is called.

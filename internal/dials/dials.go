@@ -45,7 +45,7 @@ type host struct {
 	http1 atomic.Bool
 }
 
-// demand tells a dial about the request that started it. A dial's context has the request's values, but outlives it.
+// demand links a dial to the request that started it. A dial's context has the request's values, but outlives it.
 type demand struct {
 	connected atomic.Bool
 	ended     chan struct{}

@@ -1,5 +1,5 @@
-// Package fault has the errors that a node can answer a request with. The packages of a node wrap them with details, and rpc maps
-// them to codes. So neither depends on the other.
+// Package fault has the errors that a node can respond with. The packages of a node wrap them with details, and rpc
+// maps them to codes, so neither depends on the other.
 //
 // What the replicated state refuses is an fsm.Refusal instead.
 package fault
@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// With these errors nothing was changed. The request can succeed at another node, or later.
+// After these errors nothing was changed. The request can succeed at another node, or later.
 var (
 	// ErrNotLeader means that the node is not the leader, and that nothing was proposed.
 	ErrNotLeader = errors.New("not the leader")
@@ -17,13 +17,13 @@ var (
 	ErrNoLeader = errors.New("the cluster has no leader")
 	// ErrCutOff means that no leader is known, and that the node does not reach enough voters to elect one.
 	ErrCutOff = errors.New("this node does not reach a majority of the voters")
-	// ErrTimeUnknown means that the clocks of no majority of the voters agree, or that the log's time is ahead of them.
+	// ErrTimeUnknown means that no majority of the voters' clocks agree, or that the log's time is ahead of them.
 	ErrTimeUnknown = errors.New("the cluster's time is unknown")
-	// ErrAhead means that a newer state can change the verdict on a token, and that no leader answered.
+	// ErrAhead means that a token may be newer than the node's state, and that the node could not reach a leader.
 	ErrAhead = errors.New("this node's state may be too old for this token")
 	// ErrBehind means that the node has not caught up with the leader in time.
 	ErrBehind = errors.New("this node is behind")
-	// ErrStale means that the node's state can be too old to verify tokens.
+	// ErrStale means that the node cannot prove that its state is recent enough to verify tokens.
 	ErrStale = errors.New("this node's state may be too old")
 	// ErrClockOff means that the node's own clock is wrong.
 	ErrClockOff = errors.New("this node's clock is wrong by more than 500 ms: set it")
@@ -57,7 +57,7 @@ var (
 	ErrMasterKey = errors.New("this node lacks a master key of the cluster")
 )
 
-// With these errors the same request fails again.
+// After these errors, repeating the same request does not help.
 var (
 	// ErrUnauthenticated means that it is not known who the caller is.
 	ErrUnauthenticated = errors.New("the caller is not known")
@@ -76,8 +76,8 @@ var (
 // ErrOutcomeUnknown means that a write was proposed, and that it is not known whether it was or will be applied.
 var ErrOutcomeUnknown = errors.New("the outcome of the write is unknown: it may have happened")
 
-// InvalidError says that a request is not valid. Nothing was done. Field is the path of the field at fault, as it is in JSON; empty
-// if the fault is in no single field.
+// InvalidError says that a request is not valid. Nothing was done. Field is the JSON path of the invalid field; empty
+// if the error is not about one field.
 type InvalidError struct {
 	Field  string
 	Reason string

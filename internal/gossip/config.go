@@ -21,7 +21,7 @@ const KeySize = 32
 // DefaultPort is the port of a seed that names none.
 const DefaultPort = 7402
 
-// Config is what a Gossip is made of. All fields without a stated default are required.
+// Config configures a Gossip. All fields without a stated default are required.
 type Config struct {
 	// Listen is the HOST:PORT to bind, for TCP and UDP. With port 0 the system chooses one.
 	Listen string
@@ -39,13 +39,13 @@ type Config struct {
 	NodeID string
 	// RPCAddress and RaftAddress are the HOST:PORT at which other nodes reach this node's requests port and Raft port.
 	RPCAddress, RaftAddress string
-	// Logger gets what happens, with memberlist's own messages; none if nil.
+	// Logger also receives memberlist's own messages; nil for none.
 	Logger *slog.Logger
 	// Refused counts packets and connections without the key; nil for nothing.
 	Refused *refusal.Log
 }
 
-// check returns all faults at once.
+// check reports every problem at once.
 func (c Config) check() error {
 	var faults []error
 	for _, address := range []string{c.RPCAddress, c.RaftAddress} {

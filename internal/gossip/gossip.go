@@ -1,8 +1,8 @@
-// Package gossip finds the nodes of a cluster in the network, by memberlist.
+// Package gossip discovers the nodes of a cluster, using memberlist.
 //
-// It returns addresses that are worth a request. It does not say who is a member, who leads or who is gone: a node that gets no
-// processor time looks dead too. After a network partition, memberlist alone does not join the two sides again, so this package keeps
-// connecting to nodes that it knew.
+// It only suggests addresses to try. It does not decide who is a member, leads or has failed: a node that gets no
+// processor time looks dead too. After a network partition, memberlist alone does not reunite the two sides, so this
+// package keeps connecting to nodes that it once knew.
 package gossip
 
 import (
@@ -24,7 +24,7 @@ import (
 // ErrClosed means that the Gossip was closed.
 var ErrClosed = errors.New("gossip: closed")
 
-// intervals are those that tests shorten.
+// intervals has the timeouts and pauses, which tests shorten.
 type intervals struct {
 	retryMin, retryMax time.Duration // between attempts to join while no other node is known
 	heal               time.Duration // between attempts to reach missing nodes
@@ -90,7 +90,7 @@ func start(cfg Config, in intervals, tune func(*memberlist.Config)) (*Gossip, er
 	return g, nil
 }
 
-// isLookUp reports whether an error says that a name could not be looked up, which can change.
+// isLookUp reports whether err is a failed DNS lookup, which may succeed later.
 func isLookUp(err error) bool {
 	_, is := errors.AsType[*net.DNSError](err)
 	return is
@@ -171,7 +171,7 @@ func (g *Gossip) Addr() string {
 // Peers returns the RPC addresses (HOST:PORT) of the nodes that are believed alive, sorted, this one excluded.
 func (g *Gossip) Peers() []string { return g.roster.peers(g.cfg.RPCAddress) }
 
-// RaftAddress returns the HOST:PORT at which a node that is believed alive says that its Raft is.
+// RaftAddress returns the Raft address (HOST:PORT) that a node advertises, if the node is believed alive.
 func (g *Gossip) RaftAddress(id string) (string, bool) { return g.roster.raftAddress(id) }
 
 // Changed gets a value when the result of Peers or RaftAddress may have changed. It is for a single reader, and holds one value.

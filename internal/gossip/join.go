@@ -15,8 +15,8 @@ import (
 // joinsAtOnce bounds how many nodes are tried at the same time, so that dead ones do not hold up live ones.
 const joinsAtOnce = 8
 
-// keepJoining connects to the seeds and to missing nodes until ctx ends: often while no other node is known, and then every
-// intervals.heal, as the two sides of a network partition do not find each other in another way.
+// keepJoining connects to the seeds and to missing nodes until ctx ends. It tries often while no other node is known,
+// and otherwise every intervals.heal, because nothing else reunites the two sides of a partition.
 func (g *Gossip) keepJoining(ctx context.Context) {
 	backoff := g.intervals.retryMin
 	warned := false
@@ -42,18 +42,18 @@ func jitter(wait time.Duration) time.Duration {
 	return wait*3/4 + rand.N(wait/2+1) //nolint:gosec // spreading needs no unpredictable numbers
 }
 
-// report logs once that no other node was reached, and when that has changed. It returns whether the warning stands.
+// report warns once that no other node was reached, and logs when one is. It returns whether the warning still holds.
 func (g *Gossip) report(ctx context.Context, err error, warned bool) bool {
 	alone := g.roster.alone()
 	switch {
 	case err == nil && alone || ctx.Err() != nil:
 		return warned
 	case alone && !warned:
-		g.log.Warn("gossip: no other node was reached; it is tried again", "error", oneLine(err))
+		g.log.Warn("gossip: no other node was reached; retrying", "error", oneLine(err))
 	case !alone && warned:
 		g.log.Info("gossip: reached other nodes", "nodes", len(g.roster.nodes()))
 	case err != nil:
-		g.log.Debug("gossip: a node was not reached; it is tried again", "error", oneLine(err))
+		g.log.Debug("gossip: a node was not reached; retrying", "error", oneLine(err))
 	}
 	return alone
 }
@@ -61,7 +61,7 @@ func (g *Gossip) report(ctx context.Context, err error, warned bool) bool {
 // oneLine is the text of an error, which memberlist lays out over several lines.
 func oneLine(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
 
-// joinMissing connects to all seeds and missing nodes that are not known to be alive. The error has all that were not reached.
+// joinMissing connects to all seeds and missing nodes that are not known to be alive. The error lists the failures.
 func (g *Gossip) joinMissing(ctx context.Context) error {
 	seeds := slices.Concat(g.cfg.Seeds, g.roster.missing())
 	slices.Sort(seeds)

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// maxGone limits the missing nodes that are remembered. Those that are missing for the longest are forgotten first.
+// maxGone limits how many missing nodes are remembered. The oldest are forgotten first.
 const maxGone = 64
 
 // peer is another node that is believed alive.
@@ -43,13 +43,13 @@ func newRoster(self string, log *slog.Logger) *roster {
 	}
 }
 
-// NotifyJoin notes a node that is there, for the first time or again.
+// NotifyJoin records a node that has joined or returned.
 func (r *roster) NotifyJoin(n *memberlist.Node) { r.note(n) }
 
-// NotifyUpdate notes that a node tells something else about itself.
+// NotifyUpdate records a node's changed metadata.
 func (r *roster) NotifyUpdate(n *memberlist.Node) { r.note(n) }
 
-// NotifyLeave notes that a node left or is believed dead.
+// NotifyLeave records that a node has left or is believed dead.
 func (r *roster) NotifyLeave(n *memberlist.Node) {
 	if n.Name == r.self {
 		return
@@ -99,7 +99,7 @@ func (r *roster) nodes() map[string]peer {
 	return maps.Clone(r.live)
 }
 
-// peers leaves out own: a node that has the address of an earlier one is not its own peer.
+// peers omits the address own: an earlier node may have had this node's address.
 func (r *roster) peers(own string) []string {
 	var out []string
 	for _, n := range r.nodes() {

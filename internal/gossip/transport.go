@@ -14,22 +14,21 @@ import (
 	"github.com/keyquorum/keyquorum/internal/conns"
 )
 
-// bindTries is how often another port is tried if the system chooses it: the one for TCP can be in use for UDP.
+// bindTries is how many ports to try if the system chooses them: a free TCP port can be in use for UDP.
 const bindTries = 10
 
 // maxStreams limits the incoming streams that are open at a time. Nodes need one each, for a moment; memberlist waits ten seconds
 // for the first byte of a connection.
 const maxStreams = 64
 
-// maxStream limits what is read of one stream, in bytes. memberlist reads up to 20 MiB before it checks whether they were encrypted
-// with the key. A node sends its state of all nodes: 650 bytes for each at most, so this is enough for 390 nodes, and for 1,500 with
-// addresses of the usual length.
+// maxStream limits the bytes read from one stream, since memberlist reads up to 20 MiB before it checks their encryption. A node
+// sends up to 650 bytes about each node that it knows. So this is enough for 390 nodes, or 1,500 with addresses of the usual length.
 const maxStream = 256 << 10
 
 var errTooLong = fmt.Errorf("the other node sends more than %d KiB", maxStream>>10)
 
-// transport is memberlist's own, on sockets, with a bound on the streams from outside, and on what is read of any. Its outgoing
-// streams can be ended, so that nobody waits for another node's silence when this one ends.
+// transport wraps memberlist's socket transport. It limits the number of incoming streams and the bytes read from each.
+// It can also close its outgoing streams, so that a shutdown never waits for a silent node.
 type transport struct {
 	*memberlist.NetTransport
 	streams chan net.Conn
@@ -111,7 +110,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// closeOutgoing ends the streams that this node opened, and those to come.
+// closeOutgoing closes the streams that this node has opened, and any that it opens later.
 func (t *transport) closeOutgoing() {
 	t.cancel()
 	t.out.Close()

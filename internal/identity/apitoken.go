@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// An API token is "kq_ID_SECRET". The id has 16 letters and digits, and the cluster finds the token by it. The secret is 256 random
-// bits, so that nobody can guess it from its SHA-256, which is all that the cluster keeps.
+// An API token is "kq_ID_SECRET". The cluster looks it up by the id, which has 16 letters and digits. The secret has
+// 256 random bits, so nobody can guess it from its SHA-256, which is all that the cluster stores.
 var (
 	apiToken   = regexp.MustCompile(`^kq_([a-z2-7]{16})_[A-Za-z0-9_-]{43}$`)
 	apiTokenID = regexp.MustCompile(`^[a-z2-7]{16}$`)

@@ -1,4 +1,4 @@
-// Package identity says who calls a cluster and who its members are: by a name and roles, which a certificate or an API token proves.
+// Package identity identifies callers and members by a name and roles, which a certificate or an API token proves.
 //
 // A certificate names its holder by URIs in its subject alternative name (RFC 5280, 4.2.1.6), one for each role:
 //
@@ -18,13 +18,13 @@ import (
 	"strings"
 )
 
-// Role is what a caller may be to a cluster.
+// Role is a set of permissions.
 type Role string
 
 const (
-	// Verifier may have tokens verified.
+	// Verifier may verify tokens.
 	Verifier Role = "verifier"
-	// Issuer may have tokens issued, and do what a Refresher may.
+	// Issuer may issue tokens, and do what a Refresher may.
 	Issuer Role = "issuer"
 	// Refresher may exchange refresh tokens, but cannot begin a session.
 	Refresher Role = "refresher"
@@ -50,7 +50,7 @@ func ParseRole(name string) (Role, error) {
 		"unknown role %q: there are verifier, issuer, refresher, revoker, viewer, operator, auditor and node", name)
 }
 
-// ErrNoIdentity means that a certificate does not say who its holder is to a cluster, or not in the one way that is accepted.
+// ErrNoIdentity means that a certificate lacks a keyquorum:// URI, or has one that is not valid.
 var ErrNoIdentity = errors.New("the certificate has no valid identity")
 
 // Identity is the holder of a certificate.
@@ -123,8 +123,8 @@ func parseURI(text string) (Role, string, error) {
 	return role, name, nil
 }
 
-// urisOf returns the URIs of a certificate as they are written there. In cert.URIs some that differ are alike, such as those in
-// capitals.
+// urisOf returns the URIs of a certificate exactly as they are written. cert.URIs would hide some differences, such as
+// capital letters.
 func urisOf(cert *x509.Certificate) (uris []string, err error) {
 	for _, e := range cert.Extensions {
 		if !e.Id.Equal(asn1.ObjectIdentifier{2, 5, 29, 17}) { // the subject alternative name

@@ -10,11 +10,11 @@ import (
 	"path/filepath"
 )
 
-// TempPrefix begins the names of files that a crash can leave in a folder while another file is written.
+// TempPrefix begins the names of temporary files, which a crash can leave behind.
 const TempPrefix = ".keyquorum-"
 
-// WriteNew makes a file at path with the content b and this mode, whatever the umask. After a crash the file has all of b, or does not
-// exist. If path exists, even as a link that leads nowhere, it is left as it is, and the error wraps fs.ErrExist.
+// WriteNew creates a file with the content b and this mode, whatever the umask. After a crash, the file is complete or
+// does not exist. If path exists, even as a dangling link, it is left unchanged, and the error wraps fs.ErrExist.
 func WriteNew(path string, b []byte, mode fs.FileMode) error {
 	temp, err := writeTemp(path, b, mode, nil)
 	if err != nil {
@@ -22,7 +22,7 @@ func WriteNew(path string, b []byte, mode fs.FileMode) error {
 	}
 	err = os.Link(temp, path) // which never replaces a file, unlike a rename
 	if errors.Is(err, fs.ErrExist) {
-		err = fmt.Errorf("%s is there already and was left as it is: %w", path, fs.ErrExist)
+		err = fmt.Errorf("%s exists already, and was not changed: %w", path, fs.ErrExist)
 	} else if err != nil {
 		err = fmt.Errorf("write %s (its file system must support hard links): %w", path, err)
 	}
@@ -62,7 +62,7 @@ func writeTemp(path string, b []byte, mode fs.FileMode, info fs.FileInfo) (temp 
 	if err != nil {
 		return "", fmt.Errorf("write %s: %w", path, err)
 	}
-	if info != nil { // before the content, which is never another user's
+	if info != nil { // before writing, so that the wrong user never owns the content
 		err = giveTo(f, info)
 	}
 	if err == nil {
@@ -105,7 +105,7 @@ func MakeDir(path string) error {
 	return err
 }
 
-// checkDir returns an error if others can put files into a folder, which would then be taken for this process's own.
+// checkDir returns an error if other users can put files into a folder, where this process would trust them.
 func checkDir(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -116,7 +116,7 @@ func checkDir(path string) error {
 		return nil
 	}
 	return fmt.Errorf("the folder %s belongs to user %d, has mode %04o, and is %w, who can put files into it: name another one, "+
-		"or, if all that is in it is yours, run \"chown -R %d %[1]s && chmod 700 %[1]s\"", path, owner, info.Mode().Perm(), ErrOpen, os.Geteuid())
+		"or, if everything in it is yours, run \"chown -R %d %[1]s && chmod 700 %[1]s\"", path, owner, info.Mode().Perm(), ErrOpen, os.Geteuid())
 }
 
 // ErrTooLong means that a file is longer than the limit.
@@ -154,7 +154,7 @@ func Read(path string, limit int, check func(path string, info fs.FileInfo) erro
 	return bytes.Clone(text), nil
 }
 
-// ErrOpen means that others than a file's owner can read or change it.
+// ErrOpen means that users other than a file's owner can read or change it.
 var ErrOpen = errors.New("open to others")
 
 // permissions returns the permission bits that have a meaning. On Windows, access control lists decide, and Go reports
@@ -183,8 +183,8 @@ func Private(path string, info fs.FileInfo) error {
 	return private(path, info, permissions(info)&0o077 == 0)
 }
 
-// PrivateToGroup is Private for files that a service reads. The group of a file that belongs to root may also read it, as far as Others
-// does not count that. The group of a file of the process's own user may not, as all users can be in it.
+// PrivateToGroup is Private for files that a service reads. If root owns the file, one of the groups that Others
+// ignores may read it too. If the process's own user owns it, no group may, because all users could be in that group.
 func PrivateToGroup(path string, info fs.FileInfo) error {
 	if owner, ok := Owner(info); ok && owner == 0 && os.Geteuid() != 0 {
 		return private(path, info, Others(info) == 0)
@@ -201,10 +201,10 @@ func private(path string, info fs.FileInfo, closed bool) error {
 	if closed {
 		return nil
 	}
-	mend := "chmod 600 " + path
-	if ok && owner != self { // root's: this process reads it by its group
-		mend = fmt.Sprintf("chgrp %d %s && chmod 440 %[2]s", os.Getegid(), path)
+	repair := "chmod 600 " + path
+	if ok && owner != self { // root owns it, and this process reads it through its group
+		repair = fmt.Sprintf("chgrp %d %s && chmod 440 %[2]s", os.Getegid(), path)
 	}
-	return fmt.Errorf("%s has mode %04o and is %w than its owner: run %q (where a container gets it, set that mode and group there), "+
-		"and treat what is in it as seen", path, info.Mode().Perm(), ErrOpen, mend)
+	return fmt.Errorf("%s has mode %04o and is %w: run %q (in a container, set that mode and group on the mount), "+
+		"and assume that its content has leaked", path, info.Mode().Perm(), ErrOpen, repair)
 }

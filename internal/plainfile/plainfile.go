@@ -1,5 +1,5 @@
-// Package plainfile reads and writes regular files, durably and with checks of who else can use them. Opening a named pipe fails and
-// does not block, and checks are always of the file that was opened.
+// Package plainfile reads and writes regular files durably, and checks who else can use them. Opening a named pipe
+// fails instead of blocking. Checks apply to the opened file, not to its path.
 package plainfile
 
 import (
@@ -50,7 +50,7 @@ func regular(f *os.File) (*os.File, error) {
 	return f, nil
 }
 
-// Check returns an error unless path, of which info is, is a regular file.
+// Check returns an error unless info, which describes path, is that of a regular file.
 func Check(path string, info fs.FileInfo) error {
 	if isRegular(info) {
 		return nil

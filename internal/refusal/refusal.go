@@ -1,5 +1,5 @@
-// Package refusal counts the callers and connections that a node refuses, and logs summaries of them. So an attack is visible, and
-// does not fill the log.
+// Package refusal counts the callers and connections that a node refuses, and logs summaries of them. An attack is then
+// visible, but cannot fill the log.
 package refusal
 
 import (
@@ -32,7 +32,7 @@ const (
 // window is the time between two summaries of a kind.
 const window = 10 * time.Second
 
-// maxReason limits the text of a reason in bytes, as it can have text of the caller's.
+// maxReason limits a reason in bytes, because it can quote the caller.
 const maxReason = 200
 
 // Log counts and logs refusals. It is safe for concurrent use. A nil Log does nothing.
@@ -41,7 +41,7 @@ type Log struct {
 	total *prometheus.CounterVec
 
 	mu sync.Mutex
-	// open has what was refused since the last line of a kind, if that was less than a window ago.
+	// open has, for each kind that was logged less than a window ago, the refusals since then.
 	open map[Kind]*sum
 }
 
@@ -51,7 +51,7 @@ type sum struct {
 	from, reason string // of the first
 }
 
-// hungUp are the ends of errors about connections that were closed or timed out.
+// hungUp has the suffixes of errors about connections that were closed or timed out.
 var hungUp = []string{
 	"EOF", "connection reset by peer", "broken pipe", "i/o timeout", "closed network connection", "closed pipe",
 	"forcibly closed by the remote host.", "aborted by the software in your host machine.", // Windows
@@ -71,9 +71,9 @@ func New(log *slog.Logger, reg prometheus.Registerer) *Log {
 	return l
 }
 
-// Note counts a refusal. The first of a kind is logged at once, those of the next ten seconds in one line after them, and so on.
-// from is the caller's address, with or without a port. The reason must not have a secret. Connections that were only closed, as by
-// a port scan, are not counted.
+// Note counts a refusal. The first of a kind is logged at once, and later ones as one summary every ten seconds. from
+// is the caller's address, with or without a port. The reason must not contain a secret. Connections that were merely
+// closed, as by a port scan, are not counted.
 func (l *Log) Note(kind Kind, from, reason string) {
 	if l == nil || slices.ContainsFunc(hungUp, func(end string) bool { return strings.HasSuffix(reason, end) }) {
 		return

@@ -15,14 +15,14 @@ const (
 	kindSecret  byte = 3
 )
 
-// binding is what a sealed text is for. It is authenticated with the text (AES-GCM's associated data), but not part of it.
+// binding ties a ciphertext to its use. It is AES-GCM's associated data: authenticated, but not stored.
 type binding struct {
 	kind byte
 	// name is the user of a key or secret, or the purpose of a proof.
 	name string
 	// random are the random bits of a key's id.
 	random uint64
-	// text is a proof's.
+	// text is the text that a proof is about.
 	text string
 }
 

@@ -15,12 +15,11 @@ type Change struct{ Added, Dropped []uint32 }
 // Empty reports whether nothing has changed.
 func (c Change) Empty() bool { return len(c.Added)+len(c.Dropped) == 0 }
 
-// Compare returns how next differs from k. It returns an error that wraps fault.ErrKeyring if k must not be replaced by next: next
-// has another gossip key, so it is not a later version of k; it has another master key with the same id; or it lacks one that is
-// still needed.
+// Compare returns how next differs from k. It returns an error that wraps fault.ErrKeyring if next must not replace k, because it
+// has a different gossip key, has a different master key under the same id, or lacks a master key that is still needed.
 func (k *Keyring) Compare(next *Keyring, needed func(id uint32) bool) (Change, error) {
 	if subtle.ConstantTimeCompare(k.c.gossip[:], next.c.gossip[:]) != 1 {
-		return Change{}, fmt.Errorf("%w: its gossip key is another one, so it was not made from the one that this node started with", fault.ErrKeyring)
+		return Change{}, fmt.Errorf("%w: its gossip key differs, so it is not a later version of the keyring that this node started with", fault.ErrKeyring)
 	}
 	var c Change
 	for _, id := range k.IDs() {
@@ -50,7 +49,7 @@ func (k *Keyring) sameKey(id uint32, next *Keyring) error {
 		return err
 	}
 	if err := k.CheckProof("compare", "", proof); err != nil {
-		return fmt.Errorf("%w: its master key %d is another one than this node's", fault.ErrKeyring, id)
+		return fmt.Errorf("%w: its master key %d differs from this node's", fault.ErrKeyring, id)
 	}
 	return nil
 }

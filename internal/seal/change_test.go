@@ -194,7 +194,7 @@ func TestAFailedChangeChangesNothing(t *testing.T) {
 	if err := errors.Join(faults[:seal.MaxKeys-1]...); err != nil {
 		t.Fatal(err)
 	}
-	if err := faults[seal.MaxKeys-1]; err == nil || !strings.Contains(err.Error(), "can have 32") {
+	if err := faults[seal.MaxKeys-1]; err == nil || !strings.Contains(err.Error(), "at most 32") {
 		t.Errorf("one key too many: %v", err)
 	}
 	if len(load(t, seal.File(path)).IDs()) != seal.MaxKeys {

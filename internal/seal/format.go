@@ -76,7 +76,7 @@ func change(b []byte, do func(*keyset.Manager) error) ([]byte, error) {
 		return nil, fmt.Errorf("changing the keyset: %w", err)
 	}
 	if _, err := newKeyring(handle, gossip); err != nil {
-		return nil, fmt.Errorf("cannot be changed so: %w", err)
+		return nil, fmt.Errorf("would be invalid after this change: %w", err)
 	}
 	return encode(handle, gossip[:])
 }
@@ -107,15 +107,15 @@ func decodeText(b []byte) (*keyset.Handle, *[GossipKeySize]byte, error) {
 		return nil, nil, errors.New(`is damaged: its "keyset" is missing or not a Tink keyset`)
 	}
 	if count(b) != len(members) {
-		return nil, nil, errors.New("is damaged: it has a member twice")
+		return nil, nil, errors.New("is damaged: it has a duplicate field")
 	}
 	if len(members) != 3 {
-		return nil, nil, errors.New(`has members other than "format", "keyset" and "gossipKey"`)
+		return nil, nil, errors.New(`has fields other than "format", "keyset" and "gossipKey"`)
 	}
 	return handle, (*[GossipKeySize]byte)(gossip), nil
 }
 
-// count returns how many members the JSON object in b has. Those of the same name count each: a map has only the last of them.
+// count returns how many members the JSON object in b has. Unlike a map, it counts duplicate names.
 func count(b []byte) (n int) {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	_, _ = dec.Token() // b is known to be an object

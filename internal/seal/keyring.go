@@ -1,5 +1,5 @@
-// Package seal encrypts ("seals") users' signing keys with the cluster's master keyring. They are decrypted ("opened") only to sign or
-// verify. Without the keyring sealed keys are useless, and if the keyring is lost, all keys are.
+// Package seal encrypts ("seals") sessions' signing keys with the cluster's master keyring. They are decrypted ("opened") only to sign
+// or verify. Sealed keys are useless without the keyring, so losing the keyring loses all of them.
 //
 // Sealing is AES-256-GCM, by Tink. The user and the id of a key are authenticated with it, so a sealed key does not open for another user
 // or id. Nonces are random, so one AES-GCM key is good for 2^32 sealings (NIST SP 800-38D, 8.3): 49 days with 1,000 new keys a second. So
@@ -28,12 +28,12 @@ import (
 // GossipKeySize is the length of the gossip key in bytes: AES-256.
 const GossipKeySize = 32
 
-// ErrDamaged means that the keyring has the master key of a sealed key, which still does not open: it was changed, or belongs to another
-// user or id.
-var ErrDamaged = errors.New("the sealed key is damaged or not of this user")
+// ErrDamaged means that a sealed key does not open although the keyring has its master key: it was changed, or belongs
+// to another user or id.
+var ErrDamaged = errors.New("the sealed key is damaged, or belongs to another user")
 
-// Keyring is the cluster's master keyring: one or more master keys, and the gossip key. The caller chooses the master key to seal under,
-// as all members have to agree on it; until they have, it is Primary. A Keyring is safe for concurrent use.
+// Keyring is the cluster's master keyring: one or more master keys, and the gossip key. It is safe for concurrent use. The caller
+// chooses the master key to seal under, because all members must agree on it. Before the cluster is founded, that is Primary.
 type Keyring struct {
 	secret.Hidden
 	c *contents // which has pointers: see secret.Hidden
@@ -78,7 +78,7 @@ func (k *Keyring) WithNewKey() (*Keyring, error) {
 	}
 	mine, added := k.c.masters.Load(), other.c.masters.Load().keys[0]
 	if mine.find(added.id) != nil {
-		return k.WithNewKey() // one in four thousand million
+		return k.WithNewKey() // the random id was taken, which is very rare
 	}
 	return withMasters(&masters{primary: mine.primary, keys: append(slices.Clip(mine.keys), added)}, k.c.gossip), nil
 }
@@ -105,7 +105,7 @@ func withMasters(m *masters, gossip *[GossipKeySize]byte) *Keyring {
 
 func newKeyring(handle *keyset.Handle, gossip *[GossipKeySize]byte) (*Keyring, error) {
 	if handle.Len() > MaxKeys {
-		return nil, fmt.Errorf("its keyset has %d keys, and can have %d", handle.Len(), MaxKeys)
+		return nil, fmt.Errorf("its keyset has %d keys, but at most %d are allowed", handle.Len(), MaxKeys)
 	}
 	primary, err := handle.Primary()
 	if err != nil {
@@ -119,7 +119,7 @@ func newKeyring(handle *keyset.Handle, gossip *[GossipKeySize]byte) (*Keyring, e
 		}
 		if !derivesAES256GCM(entry) {
 			return nil, errors.New("its keyset holds a key that is not one of HKDF-SHA-256 for AES-256-GCM with a Tink prefix: " +
-				"what a keyquorum of before 0.1.0 made cannot be carried over")
+				"keyrings from before release 0.0.1 cannot be converted")
 		}
 		if entry.KeyStatus() != keyset.Enabled {
 			continue
@@ -233,16 +233,16 @@ func (k *Keyring) openKey(sealed []byte, b binding) (*secret.Key, error) {
 	return key, nil
 }
 
-// proofText is what a proof seals. It is not secret: that it opens is the proof.
+// proofText is the plaintext of every proof. It is not secret: what counts is that the ciphertext decrypts.
 var proofText = []byte("keyquorum: the same keyring")
 
-// Prove returns a proof that its maker has this keyring, for one purpose and text; CheckProof checks it. Whoever sees a proof can use it
-// again. If that matters, text must have new random bytes of the other side.
+// Prove returns a proof that the caller has this keyring, for one purpose and text; CheckProof checks it. A proof can
+// be replayed. If that matters, text must include fresh random bytes from the other side.
 func (k *Keyring) Prove(purpose, text string) ([]byte, error) {
 	return k.ProveUnder(k.Primary(), purpose, text)
 }
 
-// ProveUnder is Prove with the master key with the id. The keyring that checks the proof needs that master key.
+// ProveUnder is Prove with the given master key. The keyring that checks the proof needs that master key.
 func (k *Keyring) ProveUnder(id uint32, purpose, text string) ([]byte, error) {
 	proof, err := k.seal(id, proofText, binding{kind: kindProof, name: purpose, text: text})
 	if err != nil {
@@ -258,7 +258,7 @@ func (k *Keyring) CheckProof(purpose, text string, proof []byte) error {
 	if err == nil && subtle.ConstantTimeCompare(opened, proofText) == 1 {
 		return nil
 	}
-	const advice = `give every member the same keyring, as it is now: "keyquorum keyring init" made it, and "keyquorum keyring rotate" adds to it`
+	const advice = `give every member the same keyring: the one from "keyquorum keyring init", with all keys that "keyquorum keyring rotate" has added`
 	if errors.Is(err, fault.ErrKeyring) {
 		return fmt.Errorf("%w; %s", err, advice)
 	}

@@ -35,7 +35,7 @@ var (
 	ErrNoSuchKey = errors.New("there is no such master key in it")
 )
 
-// Store is a keyring where it is kept: a file, an environment variable, or a command's output. Errors have nothing of its content.
+// Store is where a keyring is kept: a file, an environment variable, or a command's output. Errors never quote its content.
 type Store struct {
 	name string // for messages, as in "the keyring in environment variable KEYRING"
 	path string // of the file; empty for what this program cannot change
@@ -136,7 +136,7 @@ func (s *Store) Init(ctx context.Context) error {
 	if s.path == "" {
 		if b, err := s.read(ctx); err == nil {
 			clear(b)
-			return fmt.Errorf("%s is there already: %w", s.name, fs.ErrExist)
+			return fmt.Errorf("%s exists already: %w", s.name, fs.ErrExist)
 		}
 		return s.readOnly()
 	}
@@ -231,7 +231,7 @@ func output(ctx context.Context, program string, args []string) ([]byte, error) 
 	ctx, cancel := context.WithTimeoutCause(ctx, commandTimeout, fmt.Errorf("it took more than %v", commandTimeout))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...) //nolint:gosec // the operator says which
-	complaint := &start{}
+	complaint := &head{}
 	cmd.Stderr, cmd.WaitDelay = complaint, time.Second
 	stdout, err := cmd.StdoutPipe()
 	if err == nil {
@@ -257,10 +257,10 @@ func output(ctx context.Context, program string, args []string) ([]byte, error) 
 	return b[:n], err
 }
 
-// start keeps the first 500 bytes that are written to it.
-type start []byte
+// head keeps the first 500 bytes that are written to it.
+type head []byte
 
-func (s *start) Write(b []byte) (int, error) {
+func (s *head) Write(b []byte) (int, error) {
 	*s = append(*s, b[:min(len(b), 500-len(*s))]...)
 	return len(b), nil
 }

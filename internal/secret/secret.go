@@ -9,15 +9,15 @@ import (
 	"log/slog"
 )
 
-// KeySize is the length of a user's signing key in bytes: the output of HMAC-SHA-256 (RFC 7518, 3.2).
+// KeySize is the length of a signing key in bytes: the output of HMAC-SHA-256 (RFC 7518, 3.2).
 const KeySize = 32
 
 const redacted = "[secret]"
 
 var errMarshal = errors.New("a secret cannot be marshalled")
 
-// Key is one user's unencrypted signing key. Its owner calls Wipe when done with it; copies of a Key share the bytes. The zero Key has
-// none. Key is not safe for concurrent use with Wipe.
+// Key is an unencrypted signing key. Its owner calls Wipe when done with it; copies of a Key share the bytes. The zero
+// Key has none. Key is not safe for concurrent use with Wipe.
 type Key struct {
 	Hidden
 	m *material // see Hidden
@@ -59,9 +59,9 @@ func (k *Key) Equal(other *Key) bool {
 	return subtle.ConstantTimeCompare(k.Bytes(), other.Bytes()) == 1
 }
 
-// Hidden is for embedding in types with secrets. It implements all interfaces by which fmt, encoding and slog print values, and makes ==
-// impossible. Where fmt cannot call methods, in an unexported field of another struct, it follows one pointer: so a secret has to be two
-// pointers away.
+// Hidden is embedded in types with secrets. It implements all interfaces by which fmt, encoding and slog print values,
+// and makes == impossible. In an unexported field, fmt cannot call those methods and follows one pointer instead, so a
+// secret must be behind two pointers.
 type Hidden struct{ _ [0]func() }
 
 func (Hidden) String() string                 { return redacted }

@@ -5,8 +5,8 @@ import (
 	"unicode"
 )
 
-// Unwrap removes what gets copied along with a token, an API token or a key id: white space, quotes, a byte order
-// mark, "Bearer " and "Authorization: Bearer ". None of these can be part of one.
+// Unwrap removes what people accidentally copy with a token, an API token or a key id: white space, quotes, a byte
+// order mark, "Bearer " and "Authorization: Bearer ". None of these can be part of the value.
 func Unwrap(text string) string {
 	text = strings.TrimFunc(text, isWrapping)
 	if rest, ok := cutPrefixFold(text, "Authorization:"); ok {

@@ -12,8 +12,8 @@ import (
 
 const receiptKey = "Recovery"
 
-// receipt has what a founder must remember of a recovery besides the state. It is saved before the snapshot, so it can
-// be left over from an attempt that failed: it counts only if it matches the state.
+// receipt is what a founder must remember about a recovery besides the state. It is saved before the snapshot, so a
+// failed attempt can leave one behind: it counts only if it matches the state.
 type receipt struct {
 	Cluster      string     `json:"cluster"`
 	Request      string     `json:"request,omitempty"`

@@ -10,7 +10,7 @@ import (
 // up would accept expired tokens.
 func monotonic() func() time.Duration {
 	if _, err := bootTime(); err != nil {
-		return nil // Go's own, then
+		return nil // fall back to Go's clock
 	}
 	return func() time.Duration {
 		d, _ := bootTime() // it has worked before

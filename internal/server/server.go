@@ -1,5 +1,5 @@
-// Package server is a node with a real disk and real sockets: it opens the data directory, the stores in it, the listeners and gossip,
-// and builds a node on them.
+// Package server runs a node on a real disk and real sockets. It opens the data directory, the stores in it, the
+// listeners and gossip, and builds a node on them.
 package server
 
 import (
@@ -30,7 +30,7 @@ import (
 	"github.com/keyquorum/keyquorum/node/consensus/raftstore"
 )
 
-// Settings is what an operator can set of a server. The tags are explained at node.Settings.
+// Settings are the options that an operator can set. node.Settings explains the tags.
 type Settings struct {
 	DataDir string `placeholder:"DIR" help:"Directory for this node's log and its identity; created if it is missing. Required."`
 
@@ -55,11 +55,11 @@ type Settings struct {
 	node.Settings
 }
 
-// Config is what a server is made of.
+// Config configures a Server.
 type Config struct {
 	Settings
-	// Node has what code passes to the node: Keyring and Logger, which are required, and whatever has a default there. Open sets its
-	// settings, identity, stores, listeners, addresses and certificates.
+	// Node is passed to the node. Keyring and Logger are required, and fields with defaults are optional. Open fills in
+	// the settings, identity, stores, listeners, addresses and certificates.
 	Node node.Config
 	// Conns gets all connections of the member except gossip, if it is not nil. Closing it cuts the member off, as if its process was
 	// killed.
@@ -111,8 +111,8 @@ func Open(cfg Config) (s *Server, err error) {
 	return s, err
 }
 
-// later registers what undoes a step of Open.
-func (s *Server) later(undo func() error) { s.release = append(s.release, undo) }
+// onClose registers a function that undoes a step of Open.
+func (s *Server) onClose(undo func() error) { s.release = append(s.release, undo) }
 
 func (s *Server) close() error {
 	var faults []error
@@ -141,7 +141,7 @@ func (s *Server) openDisk(cfg *Config) error {
 	if err != nil {
 		return err
 	}
-	s.later(dir.Close)
+	s.onClose(dir.Close)
 	if err := dir.CheckKeyring(n.Keyring); err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (s *Server) openDisk(cfg *Config) error {
 	if err != nil {
 		return err
 	}
-	s.later(store.Close)
+	s.onClose(store.Close)
 	s.store = store
 	if n.Snapshots, err = dir.Snapshots(consensus.Logger(n.Logger)); err != nil {
 		return err
@@ -183,7 +183,7 @@ func (s *Server) listen(cfg *Config) (err error) {
 		if n.ProbeListener, err = net.Listen("tcp", cfg.ProbeListen); err != nil {
 			return fmt.Errorf("listen for probes: %w", err)
 		}
-		s.later(ignoreClosed(n.ProbeListener))
+		s.onClose(ignoreClosed(n.ProbeListener))
 		s.ProbeAddress = n.ProbeListener.Addr().String()
 	}
 	if cfg.Conns != nil {
@@ -216,13 +216,13 @@ func (s *Server) open(what, listen, advertise string) (net.Listener, string, err
 	if err != nil {
 		return nil, "", fmt.Errorf("listen for %s: %w", what, err)
 	}
-	s.later(ignoreClosed(l))
+	s.onClose(ignoreClosed(l))
 	at := l.Addr().(*net.TCPAddr)
 	switch {
 	case advertise != "":
 		return l, net.JoinHostPort(advertise, strconv.Itoa(at.Port)), nil
 	case at.IP.IsUnspecified():
-		return nil, "", fmt.Errorf("listen for %s: other members cannot reach %s: set the host at which they reach this one", what, listen)
+		return nil, "", fmt.Errorf("listen for %s: other members cannot reach %s: set the host at which they reach this one with --advertise", what, listen)
 	}
 	return l, at.String(), nil
 }
@@ -247,7 +247,7 @@ func (s *Server) openGossip(cfg *Config) (err error) {
 	if err != nil {
 		return err
 	}
-	s.later(s.gossip.Close)
+	s.onClose(s.gossip.Close)
 	s.GossipAddress = s.gossip.Addr()
 	if n.Discovery == nil {
 		n.Discovery = s.gossip

@@ -1,5 +1,5 @@
-// Package strictjson reads JSON (RFC 8259) that anybody may have sent. It is as strict as I-JSON (RFC 7493): it refuses an object
-// that has a name twice, an escape that is half of a surrogate pair, and a number beyond ±MaxInteger. It also limits nesting.
+// Package strictjson reads untrusted JSON (RFC 8259). It is as strict as I-JSON (RFC 7493): it refuses duplicate names,
+// an escape that is half of a surrogate pair, and a number beyond ±MaxInteger. It also limits nesting.
 package strictjson
 
 import (
@@ -17,7 +17,7 @@ const MaxInteger = 1<<53 - 1
 type Scanner struct {
 	text string
 	pos  int
-	// last is where the name or value begins that was read last.
+	// last is the offset of the name or value that was read last.
 	last            int
 	depth, maxDepth int
 	// names has the names of all objects that are open.
@@ -34,7 +34,7 @@ type Scanner struct {
 
 // New returns a Scanner for text. Objects and arrays may be nested up to maxDepth.
 func New(text string, maxDepth int) Scanner {
-	return Scanner{text: text, maxDepth: maxDepth, names: make([]string, 0, few)}
+	return Scanner{text: text, maxDepth: maxDepth, names: make([]string, 0, maxLinearNames)}
 }
 
 // Fail says what is wrong with the name or value that was read last. It returns false.
@@ -106,7 +106,7 @@ func (s *Scanner) name(first int) (string, bool) {
 	if !ok {
 		return "", false
 	}
-	if others := s.names[first:]; len(others) < few && slices.Contains(others, name) {
+	if others := s.names[first:]; len(others) < maxLinearNames && slices.Contains(others, name) {
 		s.fail(start, twice)
 		return "", s.under(name)
 	}
@@ -121,12 +121,12 @@ func (s *Scanner) name(first int) (string, bool) {
 
 const twice = "is given twice"
 
-// few is up to how many names of an object are compared one by one. More are sorted, because that takes less time.
-const few = 16
+// Up to maxLinearNames names of an object are compared one by one. With more, sorting them is faster.
+const maxLinearNames = 16
 
-// distinct compares the names of an object if they are many.
+// distinct looks for duplicate names in an object with more than maxLinearNames of them.
 func (s *Scanner) distinct(names []string) bool {
-	if len(names) <= few {
+	if len(names) <= maxLinearNames {
 		return true
 	}
 	slices.Sort(names)

@@ -16,7 +16,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/strictjson"
 )
 
-// CheckSubject returns an error if a token cannot be for the user s. The error is a *fault.InvalidError about field.
+// CheckSubject returns a *fault.InvalidError about field if s is not a valid name for a token's user.
 func CheckSubject(field, s string) error {
 	if err := identity.CheckName(s); err != nil {
 		return fault.Invalid(field, err.Error())
@@ -38,9 +38,9 @@ func CheckAudience(audience []string) error {
 	return nil
 }
 
-// CheckClaims returns an error if a caller's own claims cannot be in a token. A name must not be reserved, and no two names in an
-// object may differ in case only, because some readers ignore case. Readers of JSON must not change any value. The claims must
-// not have more than MaxDepth levels, and as JSON not more than MaxClaims bytes.
+// CheckClaims returns an error if custom claims cannot be in a token. A name must not be reserved, and no two names in
+// an object may differ only in case, because some readers ignore case. Every value must survive a JSON parser
+// unchanged. The claims are limited to MaxDepth levels, and to MaxClaims bytes as JSON.
 //
 // The error is a *fault.InvalidError about the first value at fault, as in "claims.list[2].n".
 func CheckClaims(claims *structpb.Struct) error {
@@ -49,7 +49,7 @@ func CheckClaims(claims *structpb.Struct) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(claims.GetFields())) {
 		if known, folds := foldsTo(name); folds {
-			return fault.Invalid(strictjson.Member("claims", strictjson.Member(name, "")), fmt.Sprintf("%q is set by Keyquorum, in whatever case", known))
+			return fault.Invalid(strictjson.Member("claims", strictjson.Member(name, "")), fmt.Sprintf("%q is set by Keyquorum, in upper or lower case", known))
 		}
 	}
 	if path, reason := checkObject(claims, 1); reason != "" {
@@ -108,7 +108,7 @@ func checkObject(object *structpb.Struct, depth int) (path, reason string) {
 	return "", ""
 }
 
-// folded is the same for all names that strings.EqualFold calls equal, and for no others.
+// folded returns the same text for two names exactly if strings.EqualFold calls them equal.
 func folded(name string) string {
 	return strings.Map(func(r rune) rune {
 		least := r
@@ -131,7 +131,7 @@ func checkArray(array *structpb.ListValue, depth int) (path, reason string) {
 	return "", ""
 }
 
-// checkNumber refuses what JSON cannot say, and integers that readers of JSON round.
+// checkNumber refuses numbers that JSON cannot represent, and integers that JSON parsers round.
 func checkNumber(f float64) (reason string) {
 	switch {
 	case math.IsNaN(f) || math.IsInf(f, 0):

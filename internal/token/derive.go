@@ -29,8 +29,8 @@ func derive(key *secret.Key, p purpose, text string) []byte {
 // idLen is the length of what NewID returns.
 const idLen = 22
 
-// BindID appends 128 bits of a MAC under a session's secret to an id from NewID. By such a jti, a logout recognizes an
-// access token whose key was deleted.
+// BindID appends 128 bits of a MAC under a session's secret to an id from NewID. This jti lets a logout recognize an
+// access token even after its key was deleted.
 func BindID(id string, key *secret.Key) string {
 	return id + base64url.EncodeToString(derive(key, forID, id)[:16])
 }

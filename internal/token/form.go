@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// The header that Sign writes, before and after the key id. Nobody else writes tokens, so every other header is refused. So there
-// cannot be another algorithm or type, a "crit", or a member that is given twice.
+// The header that Sign writes, before and after the key id. Only Keyquorum writes tokens, so any other header is
+// refused. That rules out other algorithms and types, "crit", and duplicate members.
 const (
 	headerStart = `{"alg":"HS256","kid":"`
 	headerEnd   = `","typ":"JWT"}`
@@ -27,7 +27,7 @@ var (
 
 // form has the parts of a token.
 type form struct {
-	// signed is what the signature is for: the first two parts, encoded.
+	// signed is the text that the signature covers: the first two parts, encoded.
 	signed    string
 	keyID     string
 	payload   string
@@ -73,7 +73,7 @@ func readHeader(s string) (keyID string, ok bool) {
 	return keyID, isKeyID(keyID)
 }
 
-// isKeyID reports whether s is a key id in its one spelling. No key has an id of zeros.
+// isKeyID reports whether s is a key id in its canonical spelling. No key has an id of zeros.
 func isKeyID(s string) bool {
 	var b [keyIDLen * 6 / 8]byte
 	return len(s) == keyIDLen && decode(b[:], s) && b != [len(b)]byte{}

@@ -27,7 +27,7 @@ type Grant struct {
 	Claims   *structpb.Struct
 }
 
-// For reports whether the grant's tokens are valid for an audience; the empty one stands for none.
+// For reports whether the grant's tokens are valid for an audience. An empty string means no audience.
 func (g Grant) For(audience string) bool {
 	return audience == "" && len(g.Audience) == 0 || slices.Contains(g.Audience, audience)
 }
@@ -57,7 +57,7 @@ func (g Grant) marshal() ([]byte, error) {
 	}
 	if n := len(b) - len(g.Audience); n > MaxGrant {
 		return nil, fault.Invalid(field, fmt.Sprintf(
-			"audience and claims have %d bytes, and a session that can refresh stores %d: shorten them", n, MaxGrant))
+			"audience and claims have %d bytes, and a session that can refresh stores at most %d: shorten them", n, MaxGrant))
 	}
 	return b, nil
 }

@@ -14,7 +14,7 @@ import (
 //
 //	version (1) | number (8) | length of user - 1 (1) | length of session - 1 (1) | user | session | HMAC-SHA-256 (32)
 //
-// The MAC covers the id and the bytes before it. With both lengths, a token that was cut is always malformed.
+// The MAC covers the id and the bytes before it. Because of the two lengths, a truncated token is always malformed.
 const (
 	refreshPrefix  = "kqr_"
 	refreshVersion = 1
@@ -29,7 +29,7 @@ type Refresh struct {
 	User, Session string
 	// SecretID is the id of the session's secret, in the form of a key id.
 	SecretID string
-	// Number differs in all refresh tokens of one secret.
+	// Number is unique among the refresh tokens of one secret.
 	Number uint64
 }
 

@@ -1,7 +1,8 @@
-// Package token writes and reads Keyquorum's tokens: JWTs (RFC 7519) in compact form, signed with HS256 and the user's own key.
+// Package token writes and reads Keyquorum's tokens: JWTs (RFC 7519) in compact form, signed with HS256 and the
+// session's own key.
 //
-// It parses tokens itself, because a JWT library accepts much more than Sign ever writes, and parses it before the signature is
-// checked. Here a token is malformed unless it has:
+// It parses tokens itself, because a JWT library accepts much more than Sign ever writes, and parses it before checking
+// the signature. Here a token is malformed unless it has:
 //
 //   - at most MaxLen bytes, which is checked before anything is decoded;
 //   - three parts in the base64url alphabet, without padding, line breaks or stray bits;

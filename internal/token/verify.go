@@ -19,8 +19,8 @@ type Check struct {
 	Issuer string
 	// Audience must be one of the token's. If it is empty, the token must have none.
 	Audience string
-	// Key returns the key for the user, session and key id in a token, or nil if there is none. Anybody can write these; only their
-	// form was checked. Verify does not keep the key: the caller wipes it afterwards.
+	// Key returns the key for the user, session and key id in a token, or nil if there is none. These arguments are
+	// untrusted: only their form was checked. Verify does not keep the key, and the caller wipes it afterwards.
 	Key func(user, session, keyID string) (*secret.Key, error)
 }
 
@@ -82,14 +82,14 @@ func Verify(raw string, c Check) (Verified, Reason, error) {
 	if jwt.SigningMethodHS256.Verify(f.signed, f.signature[:], key.Bytes()) != nil {
 		return Verified{}, SignatureInvalid, nil
 	}
-	if reason := p.judge(now, c); reason != None {
+	if reason := p.checkClaims(now, c); reason != None {
 		return Verified{IssuedAt: verified(f, p).IssuedAt}, reason, nil
 	}
 	return verified(f, p), None, nil
 }
 
-// judge checks the claims of a token whose signature is right.
-func (p *payload) judge(now int64, c Check) Reason {
+// checkClaims checks the claims of a token whose signature is right.
+func (p *payload) checkClaims(now int64, c Check) Reason {
 	switch {
 	case p.notBefore > now || p.issuedAt > now:
 		return NotYetValid
@@ -118,7 +118,7 @@ func verified(f form, p payload) Verified {
 	}
 }
 
-// Claimed is what an access token says of itself. Anybody can write it; only its form was checked.
+// Claimed has the unverified fields of an access token. They can be forged: only their form was checked.
 type Claimed struct {
 	Subject, Session, KeyID, ID string
 }
@@ -136,8 +136,8 @@ func ParseUnverified(raw string) (Claimed, bool) {
 	return Claimed{Subject: p.subject, Session: p.session, KeyID: f.keyID, ID: p.id}, true
 }
 
-// ReadUnverified returns all that an access token says of itself, for display only: anybody can have written it. It
-// returns false if the token is malformed.
+// ReadUnverified returns all fields of an access token, for display only, since they can be forged. It returns false if
+// the token is malformed.
 func ReadUnverified(raw string) (Verified, bool) {
 	f, ok := split(raw)
 	if !ok {

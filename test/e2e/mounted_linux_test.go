@@ -102,7 +102,7 @@ func TestANodeStartsOnWhatIsMounted(t *testing.T) {
 		must(os.MkdirAll(filepath.Join(volume, "lost+found"), 0o755))
 		for _, start := range []string{"first", "second"} {
 			mounted(t, volume)
-			if log, started := startMounted(t, keyquorum, keyring, data); !started || strings.Contains(log, "others than its owner") {
+			if log, started := startMounted(t, keyquorum, keyring, data); !started || strings.Contains(log, "other users") {
 				t.Errorf("%s start on %s:\n%s", start, data, log)
 			}
 		}

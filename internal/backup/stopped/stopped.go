@@ -20,7 +20,7 @@ import (
 	"github.com/keyquorum/keyquorum/node/consensus/raftstore"
 )
 
-// Progress is told of each step, and is written the bytes that the step reads. An error of Write ends the work.
+// Progress is told when each step begins, and receives the bytes that it reads. An error from Write cancels the work.
 type Progress interface {
 	Step(what string)
 	io.Writer
@@ -54,7 +54,7 @@ func Read(ctx context.Context, path string, o Options) (*backup.Backup, error) {
 	return b, nil
 }
 
-// explain qualifies the stores' advice to empty a damaged directory, which may be the last one.
+// explain adds a warning to the stores' advice to empty a damaged directory: it may be the last copy.
 func explain(err error) error {
 	if errors.Is(err, datadir.ErrDamaged) || errors.Is(err, raftstore.ErrDamaged) {
 		return fmt.Errorf("%w, but only if the cluster still has a quorum; otherwise keep the directory, "+

@@ -12,8 +12,8 @@ type stamp struct{ cluster, leader time.Time }
 
 // timeline finds a time before which every confirmed revocation is in the committed entries.
 //
-// An entry gets its time before it is appended, so whatever was confirmed by then precedes it in the log. That makes
-// the time of any committed entry such a time, unless the clocks were ahead.
+// An entry gets its time before it is appended, so whatever was confirmed by then precedes it in the log. So the time
+// of any committed entry will do, unless the clocks were ahead.
 type timeline struct {
 	// complete is that time for the last committed entry.
 	complete time.Time
@@ -32,8 +32,8 @@ func newTimeline(snapshot, now time.Time) timeline {
 	return timeline{complete: snapshot.Add(-fsm.MaxAhead), limit: now}
 }
 
-// committed notes a committed entry. A single clock can only lower the result: entries lack the cluster's time when
-// the clocks disagree, or when they were corrected after running ahead.
+// committed records a committed entry. The leader's own clock can only lower the result. It is needed because entries
+// lack the cluster's time when the clocks disagree, or were corrected after running ahead.
 func (t *timeline) committed(s stamp) {
 	next := earlier(cmp.Or(s.cluster, t.complete), s.leader)
 	switch step := next.Sub(t.complete); {

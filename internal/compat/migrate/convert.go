@@ -24,7 +24,7 @@ const (
 
 // TooManyKeysError means that subjects have more keys than a session: an active key, and one older key.
 type TooManyKeysError struct {
-	// Subjects is their number. Last is the one that takes longest to fit, which it does at From.
+	// Subjects is how many there are. Last is the one whose extra keys expire last, at the time From.
 	Subjects int
 	Last     string
 	From     time.Time

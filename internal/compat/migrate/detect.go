@@ -18,8 +18,8 @@ import (
 // ErrNeeded means that a data directory cannot be used before Run has finished.
 var ErrNeeded = errors.New("it needs a migration")
 
-// Check returns ErrNeeded, with the command to run, if dir is of 0.0.1 or partly migrated. It writes nothing, and
-// leaves all other problems to whoever opens the directory.
+// Check returns ErrNeeded, with the command to run, if dir is from release 0.0.1 or partly migrated. It writes nothing,
+// and leaves all other problems to whoever opens the directory.
 func Check(dir string) error {
 	why := "release 0.0.1 wrote it"
 	if interrupted(dir) {
@@ -44,7 +44,7 @@ func isOld(dir string) bool {
 	return hasOldFounding(d.Store())
 }
 
-// hasOldSnapshot goes by the first bytes: later versions begin the file with a line of JSON.
+// hasOldSnapshot looks at the first bytes: later versions begin the file with a line of JSON.
 func hasOldSnapshot(dir string) (old, found bool) {
 	paths, _ := fs.Glob(os.DirFS(dir), snapshotsDir+"/*[0-9]/state.bin") // the pattern is valid
 	for _, path := range paths {
@@ -60,7 +60,7 @@ func hasOldSnapshot(dir string) (old, found bool) {
 	return false, false
 }
 
-// hasOldFounding goes by the limit of retiring keys: 0.0.1 required one, and later versions have no such field.
+// hasOldFounding looks for the limit of retiring keys: 0.0.1 required one, and later versions have no such field.
 func hasOldFounding(log raft.LogStore) bool {
 	var l raft.Log
 	for index := uint64(1); log.GetLog(index, &l) == nil; index++ {

@@ -40,8 +40,8 @@ func read(ctx context.Context, dir string, d *datadir.ReadOnly) (*oldNode, error
 	return n, nil
 }
 
-// newestSnapshot goes by the folders' names, TERM-INDEX-TIME. Raft's list would hide a damaged snapshot, and with it
-// revocations.
+// newestSnapshot uses the folders' names, TERM-INDEX-TIME. Raft's list would hide a damaged snapshot, and the
+// revocations in it.
 func newestSnapshot(dir string) (id string) {
 	entries, _ := os.ReadDir(filepath.Join(dir, snapshotsDir)) // without them, replay needs the whole log
 	var newest uint64

@@ -40,7 +40,7 @@ func (m Migration) stage(old *state, view *fsm.View) error {
 func (m Migration) stageCluster(d *datadir.Dir, view *fsm.View) (err error) {
 	r := fsm.Recovery{
 		ClusterID: uuid.NewString(), Founder: fsm.Member{ID: d.ID()}, KeepSessions: true, ContinueAudit: true,
-		Source: "data directory of commit 1cfdf08", Time: m.Now, Origin: fsm.Origin{Actor: actor},
+		Source: "data directory of commit 1cfdf08", Time: m.Now, Origin: fsm.Origin{Actor: actor}, // stored text
 	}
 	for _, t := range view.APITokens() {
 		r.KeepAPITokens = append(r.KeepAPITokens, t.ID)
