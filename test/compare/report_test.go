@@ -126,8 +126,8 @@ func method(t *testing.T) string {
 		return string(regexp.MustCompile(`\d+\.\d+\.\d+`).Find(out))
 	}
 	module := func(path string) string { return version("go", "list", "-m", "-f", "{{.Version}}", path) }
-	return fmt.Sprintf(`Medians of %d turns of %s (memory: of the three nodes), ± half their range.
-A ratio above 1 favours Keyquorum. Callers and servers share %d cores (%s).
+	return fmt.Sprintf(`Each rate is the median of %d runs of %s, and memory is the median of the three nodes. ± is half of their range.
+A ratio above 1 means that Keyquorum does better. Callers and servers share %d cores (%s).
 Measured in %s with %s, Redis %s, rueidis %s with golang-jwt %s, and etcd %s with client %s.
 `, *turns, *turnTime, runtime.NumCPU(), cmp.Or(procField(t, "/proc/cpuinfo", "model name"), runtime.GOARCH),
 		time.Now().Format("January 2006"), runtime.Version(), version("redis-server", "--version"),
