@@ -7,10 +7,12 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // This test has real nodes with real sockets. Each node is restarted in turn while callers verify and issue.
 func TestRestartsOfARealClusterCauseNoErrors(t *testing.T) {
+	testkit.Full(t)
 	cluster := clienttest.NewCluster(t, 3)
 	kq := cluster.Client(client.Config{MaxKept: -1}) // so that each verification asks a node
 	alice := token(t, kq, "alice")

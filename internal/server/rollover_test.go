@@ -119,6 +119,7 @@ func (c *connections) cut() {
 
 // A cluster changes to another CA, node by node, while callers send requests to all nodes. No request fails.
 func TestMembersChangeToANewCAUnderLoad(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	older, newer := certstest.New(t), certstest.New(t)
 	var dialled connections

@@ -159,6 +159,7 @@ func elsewhere() string {
 
 // Everything in the cluster uses TLS, including forwarded requests, and the audit records have the true caller.
 func TestASecureClusterWorks(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := startSecure(t)
 	ada := c.ca.Client(t, "ada", identity.Issuer, identity.Verifier)
@@ -209,6 +210,7 @@ func issuers(t *testing.T, node keyquorumv1connect.AuditServiceClient) (all []st
 // An API token that was created at one node is valid at all nodes, and is revoked at all nodes.
 // The founder leads, and its certificate expires after some seconds. No other node can ask it then, so another one has to lead.
 func TestALeaderWhoseCertificateExpiredIsReplaced(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	ca := certstest.New(t)
 	c := startSecureWith(t, ca, nil, 0, func(name string) certs.Files {
@@ -230,6 +232,7 @@ func TestALeaderWhoseCertificateExpiredIsReplaced(t *testing.T) {
 }
 
 func TestAPITokensAreValidAtAllNodes(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := startSecure(t)
 	operator := c.ca.Client(t, "ada", identity.Operator)
@@ -300,6 +303,7 @@ func strangers(t *testing.T, c *secureCluster) map[string]*tls.Config {
 }
 
 func TestOnlyNodesAreAcceptedAtTheRaftPort(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := startSecure(t)
 	for name, cfg := range strangers(t, c) {

@@ -1,4 +1,4 @@
-//go:build compose && linux
+//go:build linux
 
 // Package compose tests docker-compose.yml as a user would use it: with real containers, the command line, and the published
 // ports. Run its tests with "make compose-test". They need docker.
@@ -12,9 +12,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func TestAClusterInContainers(t *testing.T) {
+	testkit.Full(t)
 	d := deploy(t)
 
 	d.step("up")

@@ -1,4 +1,4 @@
-//go:build compose && linux
+//go:build linux
 
 package compose
 
@@ -15,6 +15,7 @@ import (
 
 // What is sent to the engine for a build has all sources, and none of the secrets that README and the documents have one make.
 func TestTheBuildContextHasSourcesAndNoSecrets(t *testing.T) {
+	testkit.Program(t, "docker")
 	d := &deployment{T: t, env: os.Environ()}
 	ignore, err := os.ReadFile(testkit.Root(".dockerignore"))
 	if err != nil {

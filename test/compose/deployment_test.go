@@ -1,4 +1,4 @@
-//go:build compose && linux
+//go:build linux
 
 package compose
 
@@ -19,6 +19,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/image"
 )
 
 const (
@@ -34,6 +35,8 @@ var (
 	servers = append([]string{"gateway"}, nodes...)
 	once    = []string{"setup", "founder"}
 )
+
+func TestMain(m *testing.M) { os.Exit(testkit.RealTime(m)) }
 
 // interrupted ends commands in progress, so that an interrupted test still cleans up.
 var interrupted, _ = signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -57,9 +60,10 @@ type deployment struct {
 
 // deploy removes the remains of a killed run, and makes sure that this run leaves none.
 func deploy(t *testing.T) *deployment {
-	d := &deployment{T: t, image: required(t, "KEYQUORUM_IMAGE"), env: os.Environ(), addresses: map[string]string{}, began: time.Now()}
+	d := &deployment{T: t, image: image.Build(t, project), addresses: map[string]string{}, began: time.Now()}
+	d.env = append(os.Environ(), "KEYQUORUM_IMAGE="+d.image)
 	d.file, d.keyquorum = testkit.Root("docker-compose.yml"), testkit.Binary(t)
-	d.compose = append(strings.Fields(required(t, "COMPOSE")), "-p", project, "-f", d.file)
+	d.compose = append(composeCommand(t), "-p", project, "-f", d.file)
 	for i, node := range nodes {
 		d.addresses[node] = e2e.FreeAddress("127.0.0.1")
 		_, port, _ := strings.Cut(d.addresses[node], ":")
@@ -71,12 +75,12 @@ func deploy(t *testing.T) *deployment {
 	return d
 }
 
-func required(t *testing.T, variable string) string {
-	value := os.Getenv(variable)
-	if value == "" {
-		t.Fatalf("%s is not set: run this by \"make compose-test\"", variable)
+// composeCommand returns docker compose, or the older docker-compose.
+func composeCommand(t *testing.T) []string {
+	if exec.CommandContext(t.Context(), "docker", "compose", "version").Run() == nil {
+		return []string{"docker", "compose"}
 	}
-	return value
+	return []string{testkit.Program(t, "docker-compose")}
 }
 
 // clean removes everything with the project's name, also after an interrupt.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -31,7 +30,8 @@ import (
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
-var abuse = flag.Duration("abuse", 2*time.Second, "how long each port is abused; `make abuse` takes a minute")
+// abuse is how long each port is abused.
+var abuse = testkit.ByLevel(0, 2*time.Second, time.Minute)
 
 const (
 	// memoryBound is the most memory that a node may use during the abuse beyond what it used before.
@@ -42,6 +42,7 @@ const (
 
 // Clients without credentials that reach a port achieve nothing, and do not disturb other callers.
 func TestAbusedPortsServeOn(t *testing.T) {
+	testkit.Full(t)
 	c := e2e.Start(t, 3)
 	api := c.Client()
 	token := issue(t, api, "ada")

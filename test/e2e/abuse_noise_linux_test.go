@@ -54,7 +54,7 @@ type abuseOf func(ctx context.Context, all *sync.WaitGroup, address string, done
 // attack attacks a port in all ways, for as long as the flag says, and returns what it did. It calls during meanwhile.
 func (a *attacker) attack(t *testing.T, udp bool, address string, also abuseOf, during func()) *tally {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), *abuse)
+	ctx, cancel := context.WithTimeout(t.Context(), abuse)
 	defer cancel()
 	var all sync.WaitGroup
 	done := new(tally)

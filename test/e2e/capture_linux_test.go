@@ -10,7 +10,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
-	"flag"
 	"fmt"
 	"net"
 	"net/netip"
@@ -36,21 +35,13 @@ import (
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
-var capture = flag.Bool("capture", false, "capture all traffic of a cluster and search it; `make capture` gives the network for that")
-
-// needsCapture skips the test without -capture, and checks that it runs in a network namespace of its own.
-func needsCapture(t *testing.T) {
-	t.Helper()
-	if !*capture {
-		t.Skip("it needs root and a network of its own: run `make capture`")
-	}
-	onlyLoopback(t, "make capture")
-}
-
 // A cluster uses all its features. Neither the network traffic, nor the disks, nor the nodes' output may contain anything with
 // which one could act as a user, a caller or a node.
 func TestACaptureHoldsNoSecret(t *testing.T) {
-	needsCapture(t)
+	testkit.Full(t)
+	if !inOwnNetwork(t) {
+		return
+	}
 	w := newWire(t)
 	c := e2e.New(t, 3)
 	for _, n := range c.Nodes {
@@ -635,7 +626,10 @@ func sendInHalves(t *testing.T, texts []string) {
 
 // The same capture of nodes without TLS shows tokens. This proves that the search would find them.
 func TestACaptureOfInsecureNodesShowsTokens(t *testing.T) {
-	needsCapture(t)
+	testkit.Full(t)
+	if !inOwnNetwork(t) {
+		return
+	}
 	w := newWire(t)
 	c := e2e.NewInsecure(t, 3)
 	c.Found()

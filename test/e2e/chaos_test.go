@@ -18,12 +18,7 @@ import (
 const callers = 32
 
 // watched is the minimum number of calls by each caller in a phase.
-func watched() int {
-	if *full {
-		return 200
-	}
-	return 20
-}
+const watched = 200
 
 // verifying starts callers that verify valid tokens through api, until the load is stopped. No call may fail.
 func verifying(t *testing.T, c *e2e.Cluster, api *rpcclient.Client) *e2e.Load {
@@ -42,45 +37,46 @@ func verifying(t *testing.T, c *e2e.Cluster, api *rpcclient.Client) *e2e.Load {
 		}
 		return err
 	})
-	load.Await(watched())
+	load.Await(watched)
 	return load
 }
 
 func TestNoVerificationFailsWhileANodeIsKilled(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	load := verifying(t, c, c.Client())
 	for _, n := range []*e2e.Node{c.Followers()[0], c.Leader()} {
 		load.Phase(n.Name + " is killed")
 		n.Kill()
-		load.Await(watched())
+		load.Await(watched)
 		load.Phase(n.Name + " is back")
 		n.Start()
 		n.AwaitReady()
-		load.Await(watched())
+		load.Await(watched)
 	}
 	load.Stop()
 }
 
 func TestNoVerificationFailsWhileANodeHangs(t *testing.T) {
-	skipUnlessFull(t)
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	load := verifying(t, c, c.Client())
 	for _, n := range []*e2e.Node{c.Followers()[0], c.Leader()} {
 		load.Phase(n.Name + " hangs")
 		n.Pause()
-		load.Await(watched())
+		load.Await(watched)
 		load.Phase(n.Name + " goes on")
 		n.Resume()
 		n.AwaitReady()
-		load.Await(watched())
+		load.Await(watched)
 	}
 	load.Stop()
 }
 
 func TestNoVerificationFailsWhileANodeIsSlow(t *testing.T) {
-	skipUnlessFull(t)
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	var addresses []string
@@ -92,15 +88,15 @@ func TestNoVerificationFailsWhileANodeIsSlow(t *testing.T) {
 	load := verifying(t, c, c.ClientOf(addresses, rpcclient.WithoutDiscovery()))
 	load.Phase("n3 answers 200 ms late")
 	slow.Delay(200 * time.Millisecond)
-	load.Await(watched())
+	load.Await(watched)
 	load.Phase("n3 answers at once")
 	slow.Delay(0)
-	load.Await(watched())
+	load.Await(watched)
 	load.Stop()
 }
 
 func TestNoVerificationFailsWhileAllNodesAreRestartedInTurn(t *testing.T) {
-	skipUnlessFull(t)
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	load := verifying(t, c, c.Client())
@@ -109,14 +105,14 @@ func TestNoVerificationFailsWhileAllNodesAreRestartedInTurn(t *testing.T) {
 		n.Terminate()
 		n.Start()
 		n.AwaitReady()
-		load.Await(watched())
+		load.Await(watched)
 	}
 	load.Stop()
 }
 
 // In the end, none of the addresses that the client had at its start works.
 func TestNoVerificationFailsWhileAllAddressesChangeButOne(t *testing.T) {
-	skipUnlessFull(t)
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	api := c.Client()
@@ -128,11 +124,11 @@ func TestNoVerificationFailsWhileAllAddressesChangeButOne(t *testing.T) {
 		n.Start()
 		n.AwaitReady()
 		testkit.Await(t, "the client to learn of "+n.Name+"'s new address", func() bool { return knows(api, n) })
-		load.Await(watched())
+		load.Await(watched)
 	}
 	load.Phase("n1, which stayed, is killed")
 	c.Nodes[0].Kill()
-	load.Await(watched())
+	load.Await(watched)
 	load.Stop()
 }
 

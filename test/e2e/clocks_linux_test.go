@@ -38,7 +38,7 @@ func ahead(t *testing.T, c *e2e.Cluster, by time.Duration) (right func()) {
 
 // The clocks of all nodes are 23 hours ahead for some seconds. Two minutes later, that has left no trace.
 func TestClocksOfAllNodesThatWereAhead(t *testing.T) {
-	skipUnlessFull(t)
+	testkit.Full(t)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: it changes the clocks of processes")
 	}

@@ -7,14 +7,11 @@
 package e2e
 
 import (
-	"flag"
-	"fmt"
 	"os"
 	"testing"
-)
 
-// atATime is how many tests run in parallel, however few cores there are: most of the time they wait.
-const atATime = "6"
+	"github.com/keyquorum/keyquorum/internal/testkit"
+)
 
 // Main runs the tests, several at a time, and returns their exit code. A package that uses StartServices must call it from
 // TestMain.
@@ -22,10 +19,5 @@ func Main(m *testing.M) int {
 	if clients := os.Getenv(servicesKey); clients != "" {
 		return serve(clients)
 	}
-	flag.Parse()
-	if err := flag.Set("test.parallel", atATime); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return m.Run()
+	return testkit.RealTime(m)
 }

@@ -20,7 +20,7 @@ const bound = 5 * time.Second
 
 // The callers ask each node directly, so that no client hides a node that cannot answer.
 func TestLosingTheLeaderInterruptsNoVerificationOnAnyNode(t *testing.T) {
-	skipUnlessFull(t)
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 5)
 	token := issue(t, c.Client(), "ada")
@@ -52,11 +52,9 @@ func TestLosingTheLeaderInterruptsNoVerificationOnAnyNode(t *testing.T) {
 
 // When a paused process continues, its state and the proof of freshness are unchanged. Only its clocks have advanced.
 func TestANodeThatStoodStillAcceptsNothingRevokedMeanwhile(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
-	clusters, turns := 1, 2
-	if *full {
-		clusters, turns = 10, 10
-	}
+	clusters, turns := testkit.ByLevel(0, 2, 10), testkit.ByLevel(0, 4, 10)
 	for i := range clusters {
 		t.Run(fmt.Sprint("cluster ", i+1), func(t *testing.T) {
 			t.Parallel()

@@ -4,7 +4,6 @@ package e2e_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"slices"
 	"sync"
@@ -17,24 +16,8 @@ import (
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
-// full runs the tests for as long as before a release.
-var full = flag.Bool("full", false, "run all rounds of the tests that take minutes")
-
-// skipUnlessFull skips a test that waits for long, or keeps all processors busy.
-func skipUnlessFull(t *testing.T) {
-	t.Helper()
-	if !*full {
-		t.Skip("it takes long: set -full, or run `make e2e`")
-	}
-}
-
 // rounds is how often the leader is killed.
-func rounds() int {
-	if *full {
-		return 20
-	}
-	return 3
-}
+func rounds() int { return testkit.ByLevel(0, 5, 20) }
 
 // These are the promised limits on how long writes stop when the leader's process is killed.
 const (
@@ -44,6 +27,7 @@ const (
 
 // Writers write all the time. After each round, every node is checked against what it has acknowledged.
 func TestNothingIsLostWhenLeadersAreKilledUnderLoad(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	acknowledged := e2e.NewLedger()

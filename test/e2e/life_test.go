@@ -51,6 +51,7 @@ func revoke(t *testing.T, l *e2e.Ledger, api *rpcclient.Client, subject string) 
 }
 
 func TestAKilledLeaderIsReplacedAndComesBack(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	api, acknowledged := c.Client(), e2e.NewLedger()
@@ -66,6 +67,7 @@ func TestAKilledLeaderIsReplacedAndComesBack(t *testing.T) {
 }
 
 func TestNothingIsLostWhenAllNodesAreKilled(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	api, acknowledged := c.Client(), e2e.NewLedger()
@@ -88,6 +90,7 @@ func TestNothingIsLostWhenAllNodesAreKilled(t *testing.T) {
 }
 
 func TestAnEmptiedNodeIsANewMember(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	api, acknowledged := c.Client(), e2e.NewLedger()
@@ -115,6 +118,7 @@ func TestAnEmptiedNodeIsANewMember(t *testing.T) {
 // A member that has lost its log could vote a second time in a term. So it cannot return under its old identity: neither with
 // only its identity file, nor with its old directory after it has joined as a new member.
 func TestAnEmptiedNodeIsRefusedUnderItsOldIdentity(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	api, acknowledged := c.Client(), e2e.NewLedger()
@@ -154,6 +158,7 @@ func TestAnEmptiedNodeIsRefusedUnderItsOldIdentity(t *testing.T) {
 }
 
 func TestARemovedNodeIsRefused(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	api, acknowledged := c.Client(), e2e.NewLedger()
@@ -195,6 +200,7 @@ func awaitRemoved(t *testing.T, n *e2e.Node) {
 }
 
 func TestADirectoryInUseIsRefused(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 1)
 	second := c.Add()
@@ -206,6 +212,7 @@ func TestADirectoryInUseIsRefused(t *testing.T) {
 
 // A machine is cloned with its disk, and both copies run. The one that starts second ends, and reports why.
 func TestACopyOfARunningNodeEnds(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	api, acknowledged := c.Client(), e2e.NewLedger()
@@ -235,6 +242,7 @@ func TestACopyOfARunningNodeEnds(t *testing.T) {
 }
 
 func TestANodeFarBehindIsSentASnapshot(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.New(t, 3)
 	for _, n := range c.Nodes {
@@ -291,6 +299,7 @@ func newestSnapshot(t *testing.T, n *e2e.Node) snapshot {
 // A revocation waits for a paused node. Meanwhile the node that was asked for the revocation is stopped. Whether it leads or
 // not, it answers before it ends.
 func TestANodeThatEndsFinishesWhatIsInFlight(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	for _, leads := range []bool{true, false} {
 		t.Run(fmt.Sprintf("leads=%t", leads), func(t *testing.T) {
@@ -336,6 +345,7 @@ func TestANodeThatEndsFinishesWhatIsInFlight(t *testing.T) {
 
 // An upgrade stops and restarts one node after another, in an orderly way. No caller may notice.
 func TestARollingRestartFailsNoCall(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.Start(t, 3)
 	api, acknowledged := c.Client(), e2e.NewLedger()

@@ -72,6 +72,7 @@ func (d *disk) empty(t *testing.T) {
 // A node whose disk is full ends and reports why, and the others continue. When there is free space again, all acknowledged
 // writes are still there.
 func TestAFullDiskLosesNothing(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.New(t, 3)
 	disks := make(map[*e2e.Node]*disk)
@@ -126,6 +127,7 @@ func saysItsDiskIsFull(t *testing.T, n *e2e.Node) {
 }
 
 func TestADirectoryOnAReadOnlyDiskIsRefused(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.New(t, 3)
 	n := c.Nodes[2]
@@ -148,6 +150,7 @@ func TestADirectoryOnAReadOnlyDiskIsRefused(t *testing.T) {
 
 // The test looks at the limits of a command that waits for a token on its standard input.
 func TestNoCommandLeavesACoreDump(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	cmd := process.Command(testkit.Binary(t), "verify", "-", "--addr", e2e.FreeAddress("127.0.0.1"))
 	stdin, err := cmd.StdinPipe()

@@ -37,6 +37,7 @@ func survives(t *testing.T, c *e2e.Cluster) {
 }
 
 func TestTimesAreTheSameInEveryTimeZone(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.New(t, 3)
 	for i, zone := range []string{"Pacific/Kiritimati", "America/St_Johns", ":no/such/zone"} {
@@ -94,6 +95,7 @@ func recorded(t *testing.T, n *e2e.Node, subject string) (times []time.Time) {
 
 // Only the owner can access the files that a node creates, whatever the umask is.
 func TestTheUmaskOpensNothing(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	for _, mask := range []string{"000", "077"} {
 		t.Run(mask, func(t *testing.T) {
@@ -142,6 +144,7 @@ func checkClosed(t *testing.T, dir string) {
 }
 
 func TestALowLimitOnOpenFilesIsKeptTo(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	c := e2e.New(t, 3)
 	for _, n := range c.Nodes {
@@ -169,6 +172,7 @@ func TestALowLimitOnOpenFilesIsKeptTo(t *testing.T) {
 
 // A node that listens on all addresses must announce one that others can reach: loopback, or the machine's own address.
 func TestANodeThatListensEverywhereSaysWhereItIs(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	for _, host := range []string{"127.0.0.1", ownAddress(t)} {
 		t.Run(host, func(t *testing.T) {
@@ -212,6 +216,7 @@ func ownAddress(t *testing.T) string {
 }
 
 func TestADirectoryThatCannotBeWrittenToIsRefused(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	if os.Getuid() == 0 {
 		t.Skip("root writes everywhere; the read-only mount is for root")

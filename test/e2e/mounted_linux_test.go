@@ -75,6 +75,7 @@ func readableBy(user uint32) (list []byte) {
 
 // The modes and owners are those of a pod that does not run as root, with fsGroup and a Secret, and of a credential of systemd.
 func TestANodeStartsOnWhatIsMounted(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can start a process of another user")

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,27 +12,29 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
-var partition = flag.Bool("partition", false, "cut nodes off from each other; `make partition` gives the network for that")
-
 const (
-	// networks are partitioned at the same time, each of them cuts times.
-	networks, cuts = 4, 25
+	// networks are partitioned at the same time.
+	networks = 4
 	// fine is the interval at which the disconnected nodes are asked around the time of the acknowledgement, coarse the
 	// interval before that.
 	fine, coarse = time.Millisecond, 20 * time.Millisecond
 )
 
+// cuts is how often each network is partitioned.
+var cuts = testkit.ByLevel(0, 4, 25)
+
 // Each network has a cluster of five nodes. Three of them revoke a token while the two others are disconnected and are asked
 // about it all the time. Once the revocation is acknowledged on one side, the other side must never accept the token.
 func TestARevocationHoldsOnBothSidesOfAPartition(t *testing.T) {
-	if !*partition {
-		t.Skip("it needs root and a network of its own: run `make partition`")
+	testkit.Full(t)
+	if !inOwnNetwork(t) {
+		return
 	}
-	onlyLoopback(t, "make partition")
 	var took struct {
 		sync.Mutex
 		all []time.Duration
@@ -58,16 +59,6 @@ func TestARevocationHoldsOnBothSidesOfAPartition(t *testing.T) {
 	if len(took.all) != networks*cuts || accepted.Load() == 0 || refused.Load() == 0 {
 		t.Errorf("%d revocations: the test shows nothing", len(took.all))
 	}
-}
-
-// onlyLoopback checks that the test cannot change any network but its own.
-func onlyLoopback(t *testing.T, target string) {
-	t.Helper()
-	links := strings.Split(strings.TrimSpace(run(t, "ip", "-o", "link")), "\n")
-	if len(links) != 1 || !strings.Contains(links[0], " lo:") {
-		t.Fatalf("this network is not the test's own: run `%s`\n%s", target, strings.Join(links, "\n"))
-	}
-	run(t, "ip", "link", "set", "lo", "up")
 }
 
 func run(t *testing.T, name string, args ...string) string {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -24,6 +25,7 @@ var (
 
 // This test runs the commands of the README's section "A first cluster". Only the ports are changed.
 func TestTheReadmesFirstClusterWorks(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	dir := built(t)
 	ports := make(elsewhere)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -85,6 +86,7 @@ func (o *tour) root() string {
 }
 
 func TestTheReadmesFirstTokenWorks(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	o := newTour(t)
 	o.startDev()
@@ -106,6 +108,7 @@ func TestTheReadmesFirstTokenWorks(t *testing.T) {
 
 // The test creates the service in a new folder beside a clone of this repository, with the modules that are already downloaded.
 func TestTheFirstServiceWorks(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	const document, heading = "docs/guides/go-client.md", "## A first service"
 	o := newTour(t)

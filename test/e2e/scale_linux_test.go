@@ -35,7 +35,7 @@ const (
 // TestScale measures three nodes with states of several sizes, and prints the table of docs/reference/performance.md.
 func TestScale(t *testing.T) {
 	if *scaleSizes == "" {
-		t.Skip("takes minutes: make scale")
+		t.Skip("a measurement: run make scale")
 	}
 	table := scaleTable{cells: map[string][]string{}}
 	for text := range strings.SplitSeq(*scaleSizes, ",") {

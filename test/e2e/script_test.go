@@ -20,9 +20,17 @@ import (
 // The scripts in testdata/script call the command line as people and their scripts do. They use a cluster of three nodes at
 // $N1, $N2 and $N3, whose data directories are $D1, $D2 and $D3.
 func TestScripts(t *testing.T) {
-	c := e2e.Start(t, 3)
+	testkit.Full(t)
+	runScripts(t, e2e.Start(t, 3), "script")
+}
+
+// This is the one test of the real binary at the level quick. Its node has TLS, and a data directory.
+func TestFromLoginToLogout(t *testing.T) { runScripts(t, e2e.Start(t, 1), "login") }
+
+func runScripts(t *testing.T, c *e2e.Cluster, folder string) {
+	t.Helper()
 	testscript.Run(t, testscript.Params{
-		Dir: filepath.Join("testdata", "script"),
+		Dir: filepath.Join("testdata", folder),
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("PATH", filepath.Dir(testkit.Binary(t))+":"+env.Getenv("PATH"))
 			for i, n := range c.Nodes {

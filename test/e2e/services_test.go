@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"flag"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,19 +17,13 @@ import (
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
-// revocations is how many TestNoServiceAcceptsWhatWasRevoked makes.
-var revocations = flag.Int("revocations", 0, "revocations while services verify from their memory; 1000 with -full")
-
 // A hundred clients in five processes verify tokens, mostly from their memory. Each revocation that has returned holds for all of them,
 // whatever happens to them and to the nodes.
 func TestNoServiceAcceptsWhatWasRevoked(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	const processes, clients = 5, 20
-	total := *revocations
-	if total == 0 {
-		skipUnlessFull(t)
-		total = 1000
-	}
+	total := testkit.ByLevel(0, 200, 1000) // 200 is one round for each kind of fault
 	batch := max(10, total/100)
 	c := e2e.Start(t, 3)
 	api := c.Client()

@@ -7,12 +7,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // origin may send cross-origin requests.
 const origin = "https://app.shop.example"
 
 func TestBrowsersGetWhatTheyNeed(t *testing.T) {
+	testkit.Full(t)
 	forEach(t, func(t *testing.T, p proxy) {
 		p.start(t).check(t, map[string]func(*rig, http.Header){
 			"open paths": checkOpenPaths, "log-out": checkLogOut, "preflights": checkPreflights, "CORS": checkCORS,

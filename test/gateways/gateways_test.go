@@ -5,7 +5,6 @@ package gateways_test
 import (
 	"bufio"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -115,6 +114,7 @@ func with(h http.Header, name string, values ...string) http.Header {
 const some4xx = 400
 
 func TestOnlyRequestsWithAValidTokenReachTheApplication(t *testing.T) {
+	testkit.Full(t)
 	forEach(t, func(t *testing.T, p proxy) {
 		r := p.start(t)
 		token := r.issue("shop", "ada", nil)
@@ -198,6 +198,7 @@ func TestOnlyRequestsWithAValidTokenReachTheApplication(t *testing.T) {
 }
 
 func TestPathsThatOnlyLookPublicAreGuarded(t *testing.T) {
+	testkit.Full(t)
 	forEach(t, func(t *testing.T, p proxy) {
 		r := p.start(t)
 		for _, path := range []string{
@@ -214,6 +215,7 @@ func TestPathsThatOnlyLookPublicAreGuarded(t *testing.T) {
 
 // Header lines in a location replace all of the server's, including those that overwrite the identity.
 func TestNginxRefusesAForgedUserInALocationWithOwnHeaders(t *testing.T) {
+	testkit.Full(t)
 	p := proxies[0]
 	p.changes = []string{
 		"location / {", `location / { proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;`,
@@ -228,6 +230,7 @@ func TestNginxRefusesAForgedUserInALocationWithOwnHeaders(t *testing.T) {
 }
 
 func TestThePageRepairsTheReleasedNginxConfiguration(t *testing.T) {
+	testkit.Full(t)
 	page := (&rig{TB: t}).read("../../docs/guides/gateway.md")
 	_, lines, _ := strings.Cut(page, "```nginx\n")
 	lines, _, _ = strings.Cut(lines, "```")
@@ -244,6 +247,7 @@ func TestThePageRepairsTheReleasedNginxConfiguration(t *testing.T) {
 }
 
 func TestReleasedConfigurationsStillWork(t *testing.T) {
+	testkit.Full(t)
 	forEachReal(t, func(t *testing.T, p proxy) {
 		p.released = true
 		r := p.start(t)
@@ -272,6 +276,7 @@ func TestReleasedConfigurationsStillWork(t *testing.T) {
 }
 
 func TestOddRequestsAreGuardedToo(t *testing.T) {
+	testkit.Full(t)
 	forEach(t, func(t *testing.T, p proxy) {
 		r := p.start(t)
 		ada, teller := "Authorization: Bearer "+r.issue("shop", "ada", nil), "Authorization: Bearer "+r.issue("bank", "eve", nil)
@@ -332,6 +337,7 @@ func (r *rig) sendRaw(lines []string) (status int, got *got) {
 }
 
 func TestHAProxyRefusesWhatOtherProxiesRefuse(t *testing.T) {
+	testkit.Full(t)
 	p := proxies[2]
 	p.changes = []string{"http-request 10s", "http-request 100ms"}
 	r := p.start(t)
@@ -351,6 +357,7 @@ func TestHAProxyRefusesWhatOtherProxiesRefuse(t *testing.T) {
 }
 
 func TestNobodyCanForgeAnIdentity(t *testing.T) {
+	testkit.Full(t)
 	forEach(t, func(t *testing.T, p proxy) {
 		r := p.start(t)
 		token := r.issue("shop", "ada", nil)
@@ -396,13 +403,12 @@ func (r *rig) forge(path, name, token string) {
 	}
 }
 
-var full = flag.Bool("full", false, "revoke 1000 tokens at each real proxy, not 20")
-
 func TestTheNextRequestAfterALogOutIsRefused(t *testing.T) {
+	testkit.Full(t)
 	forEach(t, func(t *testing.T, p proxy) {
 		rounds := 20
-		if *full && p.standIn == nil {
-			rounds = 1000
+		if p.standIn == nil {
+			rounds = testkit.ByLevel(0, 100, 1000)
 		}
 		r := p.start(t)
 		for i := range rounds {
@@ -427,6 +433,7 @@ func TestTheNextRequestAfterALogOutIsRefused(t *testing.T) {
 }
 
 func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
+	testkit.Full(t)
 	forEach(t, func(t *testing.T, p proxy) {
 		cluster := e2e.NewInsecure(t, 1) // clienttest can only stop a node in an orderly way, which ends the leases
 		cluster.Found()
@@ -490,6 +497,7 @@ func (r *rig) hits() (count int) {
 }
 
 func TestUsersCanBeSentToALogInPage(t *testing.T) {
+	testkit.Full(t)
 	forEachReal(t, func(t *testing.T, p proxy) {
 		r := p.startFor(t, clienttest.New(t).Addrs(), true)
 		res, err := r.client.Get(r.proxy + "/cart")

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // response is what the client received, and what the application got for it.
@@ -68,6 +70,7 @@ func (r *rig) check(t *testing.T, checks map[string]func(r *rig, ada http.Header
 }
 
 func TestAnOrdinaryApplicationWorks(t *testing.T) {
+	testkit.Full(t)
 	forEachReal(t, func(t *testing.T, p proxy) {
 		p.start(t).check(t, map[string]func(*rig, http.Header){
 			"redirect": checkRedirect, "upload": checkUpload, "WebSocket": checkWebSocket, "events": checkEvents,

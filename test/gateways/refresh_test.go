@@ -3,7 +3,6 @@
 package gateways_test
 
 import (
-	"flag"
 	"fmt"
 	"maps"
 	"net/http"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 const accessName, refreshName = "session", "session-refresh"
@@ -86,6 +86,7 @@ func (b *browser) expect(method, path string, status int, changed ...string) {
 }
 
 func TestCookiesAreRefreshed(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	forEachReal(t, func(t *testing.T, p proxy) {
 		b := p.browse(t)
@@ -117,6 +118,7 @@ func TestCookiesAreRefreshed(t *testing.T) {
 }
 
 func TestARefreshNeverUndoesALogInOrLogOut(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	forEachReal(t, func(t *testing.T, p proxy) {
 		b := p.browse(t)
@@ -137,6 +139,7 @@ func TestARefreshNeverUndoesALogInOrLogOut(t *testing.T) {
 }
 
 func TestTheReferencePublishesTokenAndRevoke(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	_, lines, _ := strings.Cut((&rig{TB: t}).read("../../docs/reference/gateway.md"), "```nginx\n")
 	lines, _, _ = strings.Cut(lines, "```")
@@ -156,18 +159,20 @@ func TestTheReferencePublishesTokenAndRevoke(t *testing.T) {
 	post("/token", "grant_type=refresh_token&refresh_token=", 400)
 }
 
-var patient = flag.Bool("patient", false, "test late cookies with the real limit of 100 seconds, not 1")
+// patient tests late cookies with the real limit of 100 seconds, not with one second.
+var patient = testkit.ByLevel(false, false, true)
 
 func TestLateCookiesAreLeftOut(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	forEachReal(t, func(t *testing.T, p proxy) {
 		delay := "101s"
-		if !*patient {
+		if !patient {
 			delay = "1100ms"
 			p.changes = []string{`^\d{3}`, `^[1-9]`, "100000.0", "1000.0", ">= 100", ">= 1", "]{9}", "]{7}"}
 		}
 		b := p.browse(t)
-		if *patient {
+		if patient {
 			b.expect("GET", "/set?after=90s", 200, accessName, refreshName)
 			b.leave()
 		}
@@ -177,6 +182,7 @@ func TestLateCookiesAreLeftOut(t *testing.T) {
 }
 
 func TestAnOutageKeepsTheRefreshCookie(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	forEachReal(t, func(t *testing.T, p proxy) {
 		b := p.browse(t)
@@ -188,6 +194,7 @@ func TestAnOutageKeepsTheRefreshCookie(t *testing.T) {
 }
 
 func TestAProxyThatDropsRefreshedCookiesLogsNobodyOut(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	forEach(t, func(t *testing.T, p proxy) {
 		p.released, p.flags = p.standIn == nil, " --refresh"

@@ -8,12 +8,11 @@ import (
 	"testing"
 
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func TestAWatchOutlastsTimeoutsAndTellsAnOutageFromAShutdown(t *testing.T) {
-	if !*full {
-		t.Skip("waits for a heartbeat: use -full")
-	}
+	testkit.Full(t)
 	t.Parallel()
 	cluster := clienttest.New(t)
 	p := proxies[0]

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // situation is what Prometheus has scraped: lines of "SERIES VALUES", with one value a minute in promtool's notation.
@@ -213,7 +215,7 @@ func (s situation) test(t *testing.T, a alert, fires bool) unitTest {
 }
 
 func TestEveryAlertFiresAndStaysSilent(t *testing.T) {
-	promtool := program(t, "promtool")
+	promtool := testkit.Program(t, "promtool")
 	t.Parallel()
 	rules, err := filepath.Abs(folder + "alerts.yml")
 	must(t, err)

@@ -5,7 +5,6 @@ package monitoring_test
 
 import (
 	"encoding/json"
-	"flag"
 	"image"
 	"os"
 	"regexp"
@@ -16,28 +15,11 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
-	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
 const folder = "../../deploy/monitoring/"
 
-var withPrometheus = flag.Bool("prometheus", false, "also run the tests that need prometheus and promtool")
-
-func TestMain(m *testing.M) {
-	if flag.Parse(); *withPrometheus {
-		os.Exit(e2e.Main(m))
-	}
-	os.Exit(m.Run())
-}
-
-// program returns the path of one of Prometheus' programs.
-func program(t *testing.T, name string) string {
-	t.Helper()
-	if !*withPrometheus {
-		t.Skip("needs -prometheus")
-	}
-	return testkit.Program(t, name)
-}
+func TestMain(m *testing.M) { os.Exit(testkit.RealTime(m)) }
 
 func must(t *testing.T, err error) {
 	t.Helper()

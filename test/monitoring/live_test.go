@@ -32,7 +32,7 @@ const (
 )
 
 func TestPrometheusAnswersEveryQueryAboutARealCluster(t *testing.T) {
-	binary := program(t, "prometheus")
+	binary := testkit.Program(t, "prometheus")
 	t.Parallel()
 	cluster := e2e.New(t, 3)
 	targets := map[string]string{"gateway": e2e.FreeAddress(loopback)}

@@ -18,12 +18,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // TestMain also runs the sidecars, and the node that a test changes.
 func TestMain(m *testing.M) {
 	if len(os.Args) < 2 || os.Args[1] != "sidecar" && os.Args[1] != "node" {
-		os.Exit(m.Run())
+		os.Exit(testkit.RealTime(m))
 	}
 	if os.Args[1] == "node" {
 		node(os.Args[2])
@@ -166,6 +168,7 @@ func arrive(from, to *net.UDPConn, packets int) (arrived int) {
 func arrives(from, to *net.UDPConn) bool { return arrive(from, to, 1) == 1 }
 
 func TestCut(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	newNetwork(t)
 	node, peer := listen(t, nodeIP), listen(t, peerIP)
@@ -205,6 +208,7 @@ func TestCut(t *testing.T) {
 }
 
 func TestRate(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	newNetwork(t)
 	node, peer := listen(t, nodeIP), listen(t, peerIP)
@@ -225,6 +229,7 @@ func TestRate(t *testing.T) {
 }
 
 func TestPackets(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	newNetwork(t)
 	node, peer := listen(t, nodeIP), listen(t, peerIP)
@@ -279,6 +284,7 @@ func (p *process) read() reading {
 func (r reading) off(d time.Duration) bool { return r.before <= r.time-d && r.time-d <= r.after }
 
 func TestClock(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	needRoot(t)
 	node := start(t, "node", t.TempDir()+"/file")
@@ -321,6 +327,7 @@ func TestClock(t *testing.T) {
 }
 
 func TestLimit(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	needRoot(t)
 	node := start(t, "node", t.TempDir()+"/file")
@@ -346,6 +353,7 @@ func TestLimit(t *testing.T) {
 }
 
 func TestWipe(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	for _, name := range []string{"a", "b/c", "b/d/e"} {
@@ -363,6 +371,7 @@ func TestWipe(t *testing.T) {
 }
 
 func TestFill(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	needRoot(t)
 	runtime.LockOSThread() // never unlocked, since the disk exists only for this thread and the sidecar
