@@ -11,7 +11,7 @@ import (
 // QuietAfter is the time after an offer by which all responses have arrived, so that a browser has one refresh token.
 const QuietAfter = 5 * time.Minute
 
-// RefreshState is the state of a session that can refresh. docs/guides/refresh-tokens.md explains its terms.
+// RefreshState is the state of a session that can refresh. docs/reference/refresh-tokens.md explains its terms.
 type RefreshState struct {
 	// Secret identifies the secret that authenticates refresh tokens. Sealed is the secret, encrypted like a key.
 	Secret KeyID

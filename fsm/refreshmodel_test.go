@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// ledger is a model of docs/guides/refresh-tokens.md that shares no logic with the FSM. It lists tokens instead of counting them, and
+// ledger is a model of docs/reference/refresh-tokens.md that shares no logic with the FSM. It lists tokens instead of counting them, and
 // takes ids and numbers from the FSM's results.
 type ledger struct {
 	now        time.Time

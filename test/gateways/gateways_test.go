@@ -231,9 +231,7 @@ func TestNginxRefusesAForgedUserInALocationWithOwnHeaders(t *testing.T) {
 
 func TestThePageRepairsTheReleasedNginxConfiguration(t *testing.T) {
 	testkit.Full(t)
-	page := (&rig{TB: t}).read("../../docs/guides/gateway.md")
-	_, lines, _ := strings.Cut(page, "```nginx\n")
-	lines, _, _ = strings.Cut(lines, "```")
+	lines := testkit.ReadPage(t, "docs/guides/gateway-older-configurations.md").Code(t, "", "nginx")[0]
 	p := proxies[0]
 	p.released = true
 	p.changes = []string{"internal;", "internal;" + lines, "location / {", "location / { proxy_set_header X-Own 1;"}

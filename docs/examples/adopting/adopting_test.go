@@ -6,13 +6,13 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 var site = &url.URL{Scheme: "https", Host: "shop.example"}
@@ -91,21 +91,18 @@ func TestTheStepsKeepUsersLoggedIn(t *testing.T) {
 }
 
 func TestThePageQuotesThisProgram(t *testing.T) {
-	read := func(name string) string {
+	program := ""
+	for _, name := range []string{"main.go", "legacy.go", "converted.go"} {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return strings.Join(strings.Fields(string(text)), " ")
+		program += string(text)
 	}
-	program := read("main.go") + read("legacy.go") + read("converted.go")
-	blocks := regexp.MustCompile("```go (.*?) ```").FindAllStringSubmatch(read("../../guides/adopting.md"), -1)
-	if len(blocks) == 0 {
-		t.Error("the page has no code")
-	}
-	for _, block := range blocks {
-		if !strings.Contains(program, block[1]) {
-			t.Errorf("not in the program: %s", block[1])
+	oneLine := func(code string) string { return strings.Join(strings.Fields(code), " ") }
+	for _, block := range testkit.ReadPage(t, "docs/guides/adopting.md").Code(t, "", "go") {
+		if !strings.Contains(oneLine(program), oneLine(block)) {
+			t.Errorf("not in the program: %s", block)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/keyquorum/keyquorum/test/judge"
 )
 
-// The bounds of P11. They repeat docs/guides/refresh-tokens.md, so that a change of the product's constants fails the check.
+// The bounds of P11. They repeat docs/reference/refresh-tokens.md, so that a change of the product's constants fails the check.
 const (
 	// RoundTrip is the longest time from reading the cookie jar to writing it.
 	RoundTrip = 150 * time.Second

@@ -59,7 +59,7 @@ func (m *model) quietAge() uint8 {
 	return 2*m.Trip + 1
 }
 
-// decide is the table of docs/guides/refresh-tokens.md.
+// decide is the table of docs/reference/refresh-tokens.md.
 func (m *model) decide(s *state, shown standing) verdict {
 	quiet := s.offerAge >= m.quietAge()
 	switch {
