@@ -15,16 +15,15 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
-func TestMain(m *testing.M) { os.Exit(e2e.Main(m)) }
-
-// start runs a program until the test ends.
+// start runs a program in the repository's root until the test ends.
 func start(t *testing.T, name string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
-	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
+	cmd.Dir, cmd.Stdout, cmd.Stderr = testkit.Root(), t.Output(), t.Output()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +123,7 @@ func (s site) refreshAndLogOut(refresh *http.Cookie) {
 func TestApplicationsInOtherLanguages(t *testing.T) {
 	for file, program := range map[string]string{"shop.py": "python3", "shop.js": "node"} {
 		t.Run(file, func(t *testing.T) {
-			interpreter := e2e.Program(t, program)
+			interpreter := testkit.Program(t, program)
 			code, err := os.ReadFile("../../docs/examples/proxies/" + file)
 			if err != nil {
 				t.Fatal(err)
@@ -132,9 +131,8 @@ func TestApplicationsInOtherLanguages(t *testing.T) {
 			cluster := clienttest.New(t)
 			gateway, address := e2e.FreeAddress("127.0.0.1"), e2e.FreeAddress("127.0.0.1")
 			_, port, _ := strings.Cut(address, ":")
-			start(t, e2e.Binary(t), "gateway", "--listen", gateway, "--addr", cluster.Addrs()[0],
-				"--refresh", "--rules", "../../docs/examples/proxies/rules.yaml",
-				"--url-from", "x-forwarded-uri", "--method-from", "x-forwarded-method")
+			documented := commands(testkit.ReadPage(t, "docs/guides/gateway.md").Code(t, "Start the three programs", "sh")[1])[0]
+			start(t, testkit.Binary(t), append(documented[1:], "--listen", gateway, "--addr", cluster.Addrs()[0])...)
 			withTLS(t, cluster) // for the application: the gateway knows nodes by their certificates
 			path := t.TempDir() + "/" + file
 			code = []byte(strings.NewReplacer("127.0.0.1:7480", gateway, "3000", port).Replace(string(code)))
@@ -143,7 +141,7 @@ func TestApplicationsInOtherLanguages(t *testing.T) {
 			}
 			start(t, interpreter, path)
 			s := site{t, "http://" + address, "same-origin"}
-			e2e.Await(t, "the application and the gateway", func() bool {
+			testkit.Await(t, "the application and the gateway", func() bool {
 				answer, _ := s.ask("/", "", nil)
 				return answer == "303 /login"
 			})
@@ -164,16 +162,35 @@ func TestApplicationsInOtherLanguages(t *testing.T) {
 			cluster.Stop(0)
 			s.expect("503 You may still be logged in", "/logout", "x", laptop)
 			s.expect("503 Please try again", "/login", "user=ada&password=lovelace", nil)
-			e2e.Await(t, "the gateway to know nothing more", func() bool {
+			testkit.Await(t, "the gateway to know nothing more", func() bool {
 				answer, _ := s.ask("/", "", laptop)
 				return !strings.HasPrefix(answer, "200 ")
 			})
 			s.expect("503 You may still be logged in", "/", "", laptop)
 			cluster.Start(0)
-			e2e.Await(t, "the laptop to be logged in again", func() bool {
+			testkit.Await(t, "the laptop to be logged in again", func() bool {
 				answer, _ := s.ask("/", "", laptop)
 				return strings.HasPrefix(answer, "200 Hello, ada")
 			})
 		})
+	}
+}
+
+func TestTheGatewayAcceptsTheDocumentedRules(t *testing.T) {
+	testkit.Full(t)
+	for _, page := range testkit.Pages(t) {
+		for _, block := range page.Blocks {
+			if block.Language != "yaml" || !strings.HasPrefix(block.Text, "rules:") {
+				continue
+			}
+			file := t.TempDir() + "/rules.yaml"
+			if err := os.WriteFile(file, []byte(block.Text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "rules", "--rules", file).CombinedOutput()
+			if err != nil || strings.Contains(strings.ToLower(string(out)), "warning") {
+				t.Errorf("%s:%d: %v\n%s", page.Path, block.Line, err, out)
+			}
+		}
 	}
 }

@@ -1,4 +1,3 @@
-// Package docs_test runs the code that docs/reference/http.md and docs/guides/gateway.md show or link to, against a cluster.
 package docs_test
 
 import (
@@ -12,14 +11,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 const apiToken = "the-api-token"
@@ -46,22 +44,9 @@ func withTLS(t *testing.T, cluster *clienttest.Cluster) {
 	t.Setenv("NODE_EXTRA_CA_CERTS", ca)
 }
 
-// blocks returns the code of a language on a page.
-func blocks(t *testing.T, name, language string) (code []string) {
-	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, found := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-		code = append(code, found[1])
-	}
-	return code
-}
-
 func run(t *testing.T, name string, args ...string) string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), e2e.Program(t, name), args...).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), testkit.Program(t, name), args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", name, err, out)
 	}
@@ -77,7 +62,7 @@ func TestGuardsInOtherLanguages(t *testing.T) {
 		{"guard.js", "node", "-e", "\nguard(process.argv[1]).then(([status, verdict]) => console.log(JSON.stringify([status, verdict && verdict.user || null])))"},
 	} {
 		t.Run(c.file, func(t *testing.T) {
-			e2e.Program(t, c.interpreter)
+			testkit.Program(t, c.interpreter)
 			code, err := os.ReadFile("../../docs/examples/guards/" + c.file)
 			if err != nil {
 				t.Fatal(err)
@@ -105,11 +90,12 @@ func TestGuardsInOtherLanguages(t *testing.T) {
 
 // A comment after a call has the answer that the page shows. The real one must have the same fields.
 func TestCallsByCurl(t *testing.T) {
-	e2e.Program(t, "curl")
+	testkit.Program(t, "curl")
 	withTLS(t, clienttest.New(t))
 	function, calls := "", 0
 	var first, answer map[string]any
-	for line := range strings.Lines(strings.Join(blocks(t, "reference/http.md", "sh")[1:], "")) {
+	blocks := testkit.ReadPage(t, "docs/reference/http.md").Code(t, "", "sh")
+	for line := range strings.Lines(strings.Join(blocks[1:], "")) {
 		switch shown, isAnswer := strings.CutPrefix(line, "# "); {
 		case isAnswer:
 			var want map[string]any

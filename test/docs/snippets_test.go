@@ -1,0 +1,209 @@
+package docs_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"go/format"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/client/clienttest"
+)
+
+// A Go block quotes a file that is compiled, with … for what it leaves out. The rest of this file has the code that no
+// example has. A whole program is only parsed here: test/e2e runs it.
+func TestGoBlocksQuoteCodeThatCompiles(t *testing.T) {
+	oneLine := func(code string) string { return strings.Join(strings.Fields(code), " ") }
+	var sources []string
+	for _, text := range readRepository(t).sources {
+		sources = append(sources, oneLine(text))
+	}
+	for _, page := range readManual(t) {
+		for _, block := range page.Blocks {
+			parts := strings.Split(block.Text, "…")
+			quotes := func(source string) bool {
+				return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(source, oneLine(part)) })
+			}
+			switch {
+			case block.Language != "go":
+			case strings.HasPrefix(block.Text, "package main\n"):
+				if formatted, err := format.Source([]byte(block.Text)); string(formatted) != block.Text {
+					t.Errorf("%s:%d: the program is not formatted Go: %v", page.Path, block.Line, err)
+				}
+			case !slices.ContainsFunc(sources, quotes):
+				t.Errorf("%s:%d: no Go file has this code: add it to test/docs/snippets_test.go", page.Path, block.Line)
+			}
+		}
+	}
+}
+
+type Profile struct {
+	Plan string `json:"plan"`
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestSnippetsThatConfigure(t *testing.T) {
+	for want, configure := range map[string]func(cfg *client.Config){
+		"__Secure-session __Secure-refresh": func(cfg *client.Config) {
+			cfg.Audience = "shop"
+			cfg.CookieDomain = "example.com"
+		},
+		"__Host-admin __Host-admin-refresh": func(cfg *client.Config) {
+			cfg.Audience = "admin"
+			cfg.CookieName = "__Host-admin"
+		},
+		"__Host-session __Host-refresh": func(cfg *client.Config) { cfg.MaxKept = -1 },
+	} {
+		var cfg client.Config
+		configure(&cfg)
+		kq, err := client.New(cfg)
+		must(t, err)
+		if got := kq.Cookie(nil).Name + " " + kq.RefreshCookie(nil).Name; got != want {
+			t.Errorf("the cookies are %s, want %s", got, want)
+		}
+		kq.Close()
+	}
+
+	cfg := client.FromEnv()
+	cfg.Audience = "shop"
+	cfg.Logger = slog.Default()
+	kq, err := client.New(cfg)
+	must(t, err)
+	kq.Close()
+}
+
+func TestSnippetThatRedirects(t *testing.T) {
+	var cfg client.Config
+	cfg.Refuse = func(w http.ResponseWriter, r *http.Request, status int, _ error) {
+		if status == http.StatusServiceUnavailable {
+			http.Error(w, "please try again", status)
+			return
+		}
+		http.Redirect(w, r, "/login", http.StatusSeeOther)
+	}
+	kq, err := client.New(cfg)
+	must(t, err)
+	defer kq.Close()
+	w := httptest.NewRecorder()
+	kq.Require(http.HandlerFunc(greet)).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	if to := w.Header().Get("Location"); to != "/login" {
+		t.Errorf("a guest is sent to %q", to)
+	}
+}
+
+func greet(w http.ResponseWriter, r *http.Request) {
+	fmt.Fprint(w, "hello, ", client.FromContext(r.Context()).User)
+}
+
+func TestSnippetWithAFakeUser(t *testing.T) {
+	ada, err := client.FakeUser("ada", Profile{Plan: "pro"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, w := client.NewContext(t.Context(), ada), httptest.NewRecorder()
+	greet(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
+	if w.Body.String() != "hello, ada" {
+		t.Errorf("the page is %q", w.Body)
+	}
+}
+
+func logIn(kq *client.Client, w http.ResponseWriter, r *http.Request) {
+	token, err := kq.Issue(r.Context(), "ada", nil, client.WithRefresh(7*24*time.Hour, 30*24*time.Hour))
+	if err != nil {
+		http.Error(w, "cannot log you in", client.HTTPStatus(err))
+		return
+	}
+	kq.SetCookies(w, token)
+}
+
+func refresh(kq *client.Client, w http.ResponseWriter, r *http.Request) {
+	token, err := kq.Refresh(r.Context(), r.PostFormValue("refresh_token"))
+	if err != nil {
+		http.Error(w, "cannot refresh", client.HTTPStatus(err))
+		return
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	_ = json.NewEncoder(w).Encode(map[string]string{"access": token.Reveal(), "refresh": token.RevealRefresh()})
+}
+
+func listDevices(ctx context.Context, kq *client.Client, w io.Writer, me *client.Verified) error {
+	sessions, err := kq.Sessions(ctx, me.User)
+	if err != nil {
+		return err
+	}
+	for _, session := range sessions {
+		fmt.Fprintln(w, session.Label, "was last seen at", session.RenewedAt)
+	}
+	return nil
+}
+
+func stream(kq *client.Client, r *http.Request, me *client.Verified, messages <-chan string, send func(string)) error {
+	ctx, stop := kq.Watch(r.Context(), me)
+	defer stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case message := <-messages:
+			if err := kq.Check(ctx); err != nil {
+				return err
+			}
+			send(message)
+		}
+	}
+}
+
+func TestSnippetsThatCallACluster(t *testing.T) {
+	kq := clienttest.New(t).Client(client.Config{Audience: "shop"})
+	ctx, r := t.Context(), httptest.NewRequest(http.MethodPost, "/", nil)
+
+	t.Run("refresh", func(t *testing.T) {
+		w := httptest.NewRecorder()
+		logIn(kq, w, r)
+		r.PostForm = map[string][]string{"refresh_token": {w.Result().Cookies()[1].Value}}
+		if refresh(kq, w, r); !strings.HasPrefix(w.Body.String(), `{"access":"eyJ`) {
+			t.Errorf("the response is %s", w.Body)
+		}
+	})
+	t.Run("claims", func(t *testing.T) {
+		token, err := kq.Issue(ctx, "ada", Profile{Plan: "pro"}, client.WithRefresh(0, 0))
+		must(t, err)
+		result, err := kq.SetClaims(ctx, "ada", Profile{Plan: "free"})
+		must(t, err)
+		if _, err := kq.Verify(ctx, token.Reveal()); !errors.Is(err, client.ErrInvalidToken) || result.Sessions == 0 {
+			t.Errorf("after %+v, the old token gives %v", result, err)
+		}
+	})
+	t.Run("devices and streams", func(t *testing.T) {
+		token, err := kq.Issue(ctx, "ada", nil, client.WithRefresh(0, 0), client.WithLabel("Firefox on Linux"))
+		must(t, err)
+		me, err := kq.Verify(ctx, token.Reveal())
+		must(t, err)
+		var page strings.Builder
+		if must(t, listDevices(ctx, kq, &page, me)); !strings.Contains(page.String(), "Firefox on Linux was last seen") {
+			t.Errorf("the devices are %s", &page)
+		}
+		messages, sent := make(chan string, 2), ""
+		messages <- "before"
+		messages <- "after"
+		err = stream(kq, r, me, messages, func(message string) { sent += message; must(t, kq.Logout(ctx, me)) })
+		if sent != "before" || !errors.Is(err, client.ErrInvalidToken) {
+			t.Errorf("the stream sent %q, and ended with %v", sent, err)
+		}
+	})
+}
