@@ -92,6 +92,12 @@ func (n *Node) watchMetrics() {
 		{"keyquorum_audit_waiting", "Audit records that are waiting to be written.", func() float64 { return float64(n.trail.Health().Waiting) }},
 		{"keyquorum_audit_missing", "Audit records that are missing in this node's files, and that it requests from other nodes.", func() float64 { return float64(n.trail.Health().Missing) }},
 		{"keyquorum_audit_failing", "1 while the audit file cannot be written.", func() float64 { return boolValue(n.trail.Health().Failing) }},
+		{"keyquorum_writes_refused", "1 while this node refuses some or all writes.", func() float64 { return boolValue(n.writable() != nil) }},
+		{"keyquorum_warnings", "Warnings in this node's status.", func() float64 { return float64(len(n.warnings())) }},
+		{"keyquorum_certificates_expiring", "Certificates of this node, its CAs and its clients that expire soon.", func() float64 { return float64(len(n.certificateWarnings())) }},
+		{"keyquorum_api_tokens_expiring", "API tokens that expire soon.", func() float64 { return float64(len(n.apiTokenWarnings())) }},
+		{"keyquorum_certificate_expiry_timestamp_seconds", "When the first certificate of this node or its CAs expires; +Inf without TLS.", n.nextCertificateExpiry},
+		{"keyquorum_api_token_expiry_timestamp_seconds", "When the next API token expires; +Inf if none does.", n.nextAPITokenExpiry},
 	} {
 		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: gauge.name, Help: gauge.help}, gauge.value)
 	}
@@ -106,31 +112,11 @@ func (n *Node) watchMetrics() {
 	} {
 		factory.NewCounterFunc(prometheus.CounterOpts{Name: counter.name, Help: counter.help}, func() float64 { return float64(counter.value(n.trail.Health())) })
 	}
-	n.watchStatus(factory)
 	if n.cfg.Certs != nil {
 		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: "keyquorum_certificate_days_left", Help: "Days until the first certificate of this node or its CAs expires."}, n.daysLeft)
 	}
 	n.perVoter("keyquorum_clock_offset_seconds", "How far a voter's wall clock is ahead of the cluster's time, as measured by this node.", n.clock.Offsets)
 	n.perVoter("keyquorum_round_trip_seconds", "Shortest recent round-trip time to a voter, as measured by this node.", n.clock.RoundTrips)
-}
-
-// watchStatus registers the metrics for the refusals and warnings that Status reports.
-func (n *Node) watchStatus(factory promauto.Factory) {
-	gauge := func(name, help string, value func() float64) {
-		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
-	}
-	gauge("keyquorum_writes_refused", "1 while this node refuses some or all writes.",
-		func() float64 { return boolValue(n.writable() != nil) })
-	gauge("keyquorum_warnings", "Warnings in this node's status.",
-		func() float64 { return float64(len(n.warnings())) })
-	gauge("keyquorum_certificates_expiring", "Certificates of this node, its CAs and its clients that expire soon.",
-		func() float64 { return float64(len(n.certificateWarnings())) })
-	gauge("keyquorum_api_tokens_expiring", "API tokens that expire soon.",
-		func() float64 { return float64(len(n.apiTokenWarnings())) })
-	gauge("keyquorum_certificate_expiry_timestamp_seconds",
-		"When the first certificate of this node or its CAs expires; +Inf without TLS.", n.nextCertificateExpiry)
-	gauge("keyquorum_api_token_expiry_timestamp_seconds",
-		"When the next API token expires; +Inf if none does.", n.nextAPITokenExpiry)
 }
 
 // daysLeft returns the number of days until the first certificate expires, negative after that.

@@ -5,10 +5,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
-	"github.com/keyquorum/keyquorum/node/internal/overdue"
 )
-
-func (n *Node) endOverdue(ctx context.Context) error { return overdue.Run(ctx, overdueNode{n}, n.log) }
 
 // overdueNode implements overdue.Node.
 type overdueNode struct{ *Node }

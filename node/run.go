@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/node/internal/overdue"
 	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
@@ -81,7 +82,7 @@ func (n *Node) startTasks(start func(what string, run func(context.Context) erro
 	start("audit", n.trail.Run)
 	start("audit retention", func(ctx context.Context) error { return n.trail.Expire(ctx, n.clock) })
 	start("disk space", n.space.Run)
-	start("overdue sessions", n.endOverdue)
+	start("overdue sessions", func(ctx context.Context) error { return overdue.Run(ctx, overdueNode{n}, n.log) })
 }
 
 // sayGoodbye lets revocations no longer wait for this node. It says nothing if the node ends because of an error, or if callers can still

@@ -7,6 +7,7 @@
 package auditing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,9 +104,7 @@ var _ fsm.Audit = (*Trail)(nil)
 
 // New returns a Trail, which writes nothing until Run.
 func New(cfg Config) *Trail {
-	if cfg.Most == 0 {
-		cfg.Most = 65536
-	}
+	cfg.Most = cmp.Or(cfg.Most, 65536)
 	return &Trail{cfg: cfg, changed: make(chan struct{}), unfilled: make(map[uint64]time.Time)}
 }
 

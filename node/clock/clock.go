@@ -9,6 +9,7 @@
 package clock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -69,26 +70,18 @@ func (c Config) withDefaults() Config {
 		start := time.Now()
 		c.Mono = func() time.Duration { return time.Since(start) }
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Plausible == nil {
 		c.Plausible = func(time.Time) bool { return true }
 	}
 	if c.LogTime == nil {
 		c.LogTime = func() time.Time { return time.Time{} }
 	}
-	setDefault(&c.Interval, DefaultInterval)
-	setDefault(&c.Timeout, DefaultTimeout)
-	setDefault(&c.MaxAge, DefaultMaxAge)
-	setDefault(&c.Agreement, DefaultAgreement)
+	c.Interval = cmp.Or(c.Interval, DefaultInterval)
+	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
+	c.MaxAge = cmp.Or(c.MaxAge, DefaultMaxAge)
+	c.Agreement = cmp.Or(c.Agreement, DefaultAgreement)
 	return c
-}
-
-func setDefault(d *time.Duration, def time.Duration) {
-	if *d == 0 {
-		*d = def
-	}
 }
 
 // Clock is the cluster's time as one node knows it. Its methods are safe for concurrent use, take no lock, and are fast enough

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,19 +45,6 @@ type ProposerConfig struct {
 	Observe func(commands int)
 }
 
-func (c ProposerConfig) withDefaults() ProposerConfig {
-	if c.MaxInFlight == 0 {
-		c.MaxInFlight = 2
-	}
-	if c.Queue == 0 {
-		c.Queue = 8192
-	}
-	if c.Observe == nil {
-		c.Observe = func(int) {}
-	}
-	return c
-}
-
 // Proposer is the only way into the log. It gathers the commands of many callers into few entries (group commit), dates them, and
 // returns typed results: a refusal of the state's, a failure after which nothing was done, or an unknown outcome. Its methods are
 // safe for concurrent use.
@@ -88,7 +76,11 @@ type outcome struct {
 
 // NewProposer makes a Proposer. Nothing is proposed until Run.
 func NewProposer(cfg ProposerConfig) *Proposer {
-	cfg = cfg.withDefaults()
+	cfg.MaxInFlight = cmp.Or(cfg.MaxInFlight, 2)
+	cfg.Queue = cmp.Or(cfg.Queue, 8192)
+	if cfg.Observe == nil {
+		cfg.Observe = func(int) {}
+	}
 	return &Proposer{
 		cfg:    cfg,
 		queue:  make(chan *request, cfg.Queue),

@@ -11,6 +11,7 @@
 package freshness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,9 +93,7 @@ func New(cfg Config) *Freshness {
 	if cfg.Observe == nil {
 		cfg.Observe = func(time.Duration, error) {}
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	f := &Freshness{cfg: cfg, wanted: make(chan struct{}, 1)}
 	f.catchUp.reset()
 	return f

@@ -70,7 +70,6 @@ func (f *Freshness) once(ctx context.Context) bool {
 	proved := make(chan error, 1)
 	go func() { proved <- f.prove(bounded, r.waited) }()
 	err := f.await(r, proved, cancel)
-	f.leave(r)
 	r.finish(err)
 	if errors.Is(err, errSuperseded) {
 		return true
@@ -99,15 +98,6 @@ func (f *Freshness) await(r *round, proved <-chan error, cancel context.CancelFu
 			return nil
 		}
 		return errSuperseded
-	}
-}
-
-// leave makes sure that no request joins a round that has ended.
-func (f *Freshness) leave(r *round) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.next == r {
-		f.next = nil
 	}
 }
 

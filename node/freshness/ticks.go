@@ -234,19 +234,9 @@ func (t *Ticks) commit(ctx context.Context, k *tick) {
 	bounded, cancel := context.WithTimeout(ctx, t.cfg.View().Settings().MaxStaleness)
 	defer cancel()
 	k.res, k.err = t.cfg.Propose(bounded, fsm.Command{Origin: t.cfg.Origin, Op: fsm.Tick{}})
-	t.leave(k)
 	close(k.done)
 	if k.notify && k.err == nil {
 		t.CommitNow()
-	}
-}
-
-// leave makes sure that nobody joins a tick that is done.
-func (t *Ticks) leave(k *tick) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.next == k {
-		t.next = nil
 	}
 }
 

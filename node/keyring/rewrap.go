@@ -55,13 +55,6 @@ type RewrapConfig struct {
 	Logger    *slog.Logger
 }
 
-func (c RewrapConfig) withDefaults() RewrapConfig {
-	if c.Rewrapped == nil {
-		c.Rewrapped = func(int) {}
-	}
-	return c
-}
-
 // Rewrapper runs on the leader. It makes the newest master key the primary one once every member holds it, so that no member
 // receives keys that it cannot open. Then it re-seals the users' keys that are sealed under older master keys, through the log,
 // in batches.
@@ -75,7 +68,12 @@ type Rewrapper struct {
 }
 
 // NewRewrapper creates a Rewrapper.
-func NewRewrapper(cfg RewrapConfig) *Rewrapper { return &Rewrapper{cfg: cfg.withDefaults()} }
+func NewRewrapper(cfg RewrapConfig) *Rewrapper {
+	if cfg.Rewrapped == nil {
+		cfg.Rewrapped = func(int) {}
+	}
+	return &Rewrapper{cfg: cfg}
+}
 
 // Run works until ctx ends, which is when the node no longer leads. Whatever failed is retried a second later.
 func (r *Rewrapper) Run(ctx context.Context) error {

@@ -28,13 +28,6 @@ type JoinerConfig struct {
 	Logger  *slog.Logger
 }
 
-func (c JoinerConfig) withDefaults() JoinerConfig {
-	if c.Refused == nil {
-		c.Refused = func(error) {}
-	}
-	return c
-}
-
 // Joiner gets its node admitted to a cluster, and then keeps the node's record there up to date.
 type Joiner struct {
 	cfg JoinerConfig
@@ -48,7 +41,12 @@ type Joiner struct {
 var ErrNeedsOperator = errors.New("an operator has to fix this")
 
 // NewJoiner makes a Joiner.
-func NewJoiner(cfg JoinerConfig) *Joiner { return &Joiner{cfg: cfg.withDefaults()} }
+func NewJoiner(cfg JoinerConfig) *Joiner {
+	if cfg.Refused == nil {
+		cfg.Refused = func(error) {}
+	}
+	return &Joiner{cfg: cfg}
+}
 
 // Run asks to be admitted while the node is in no cluster, hears from no leader, or has an outdated record. It ends with ctx, or
 // with an error that asking again cannot fix: fault.ErrRemoved, fault.ErrDuplicate or fault.ErrKeyring.

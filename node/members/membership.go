@@ -66,13 +66,6 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-func (c Config) withDefaults() Config {
-	if c.Stable == 0 {
-		c.Stable = 2 * time.Second
-	}
-	return c
-}
-
 // Manager changes the cluster's membership, on the leader. Its methods are safe for concurrent use.
 type Manager struct {
 	cfg Config
@@ -82,7 +75,8 @@ type Manager struct {
 
 // NewManager makes a Manager.
 func NewManager(cfg Config) *Manager {
-	return &Manager{cfg: cfg.withDefaults(), membersLock: semaphore.NewWeighted(1)}
+	cfg.Stable = cmp.Or(cfg.Stable, 2*time.Second)
+	return &Manager{cfg: cfg, membersLock: semaphore.NewWeighted(1)}
 }
 
 // lockMembers waits until no other change of the members is under way. unlockMembers must follow.

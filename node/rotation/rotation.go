@@ -41,18 +41,16 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-func (c Config) withDefaults() Config {
-	if c.Observe == nil {
-		c.Observe = func(fsm.Expired) {}
-	}
-	return c
-}
-
 // Rotator rotates keys while it runs.
 type Rotator struct{ cfg Config }
 
 // New makes a Rotator.
-func New(cfg Config) *Rotator { return &Rotator{cfg: cfg.withDefaults()} }
+func New(cfg Config) *Rotator {
+	if cfg.Observe == nil {
+		cfg.Observe = func(fsm.Expired) {}
+	}
+	return &Rotator{cfg: cfg}
+}
 
 // Run rotates what is due until ctx ends, when this node no longer leads. What fails is tried again at the next check.
 func (r *Rotator) Run(ctx context.Context) error {

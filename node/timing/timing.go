@@ -2,6 +2,7 @@
 package timing
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -31,15 +32,10 @@ func WAN() Timing { return Timing{Heartbeat: 2 * time.Second}.WithDefaults() }
 
 // WithDefaults returns t with the defaults of zero fields.
 func (t Timing) WithDefaults() Timing {
-	set := func(d *time.Duration, to time.Duration) {
-		if *d == 0 {
-			*d = to
-		}
-	}
-	set(&t.Heartbeat, 500*time.Millisecond)
-	set(&t.Lease, t.Heartbeat)
-	set(&t.Stable, 2*time.Second)
-	set(&t.Drain, 10*time.Second)
+	t.Heartbeat = cmp.Or(t.Heartbeat, 500*time.Millisecond)
+	t.Lease = cmp.Or(t.Lease, t.Heartbeat)
+	t.Stable = cmp.Or(t.Stable, 2*time.Second)
+	t.Drain = cmp.Or(t.Drain, 10*time.Second)
 	return t
 }
 

@@ -16,7 +16,6 @@ package raftstore
 import (
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 
 	"github.com/hashicorp/raft"
@@ -92,8 +91,6 @@ func (s *sink) Close() error {
 	}
 	return s.overtakes()
 }
-
-var _ io.Closer = (*sink)(nil)
 
 // overtaken deletes a log that ends before the snapshot does. A node's own snapshot never goes past its log.
 func (s *Snapshots) overtaken(index uint64) error {
