@@ -17,7 +17,7 @@ func (n backupSource) Now() time.Time { return n.cfg.Wall() }
 
 // Current implements backups.Node.
 func (n backupSource) Current(ctx context.Context) (*fsm.View, error) {
-	if err := n.reading(); err != nil {
+	if err := n.checkReadable(); err != nil {
 		return nil, err
 	}
 	state := n.fsm.State()

@@ -7,9 +7,9 @@ import (
 	"github.com/keyquorum/keyquorum/internal/fault"
 )
 
-// lag is how far behind the leader's commit index a voter may be and still be fit to lead: what is committed while
-// the question is on its way.
-const lag = 256
+// maxLag is how many entries a voter may be behind the leader and still be fit to lead. It allows for those that are
+// committed while the request is in flight.
+const maxLag = 256
 
 // unfitToLead returns why this node should not lead; nil if it can.
 func (n *Node) unfitToLead() error {
@@ -29,5 +29,5 @@ func (n *Node) unfitToLead() error {
 func (n *Node) fitToLead(ctx context.Context, m fsm.Member) bool {
 	commit := n.raft.CommitIndex()
 	status, err := n.peers.NodeStatus(ctx, m)
-	return err == nil && status.GetUnfitToLead() == "" && status.GetAppliedIndex()+lag >= commit
+	return err == nil && status.GetUnfitToLead() == "" && status.GetAppliedIndex()+maxLag >= commit
 }

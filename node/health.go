@@ -14,7 +14,7 @@ func (n *Node) Live() error { return n.fsm.Err() }
 
 // Ready returns why no requests should be sent to this node, or nil.
 func (n *Node) Ready() error {
-	if err := n.serving(); err != nil {
+	if err := n.checkServing(); err != nil {
 		return err
 	}
 	if _, ever := n.clock.Last(); !ever {
@@ -23,7 +23,7 @@ func (n *Node) Ready() error {
 	if n.clock.Off() {
 		return fault.ErrClockOff
 	}
-	for _, check := range []func() error{n.keyring.Keyring.Missing, n.fresh, n.members.Counted, n.cutOffFromVoters} {
+	for _, check := range []func() error{n.keyring.Keyring.Missing, n.checkFresh, n.members.Counted, n.checkReachable} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -31,17 +31,17 @@ func (n *Node) Ready() error {
 	return nil
 }
 
-// cutOffFromVoters returns an error if another node leads, and this one is not reached by a majority of the voters: callers may not
+// checkReachable returns an error if another node leads, and this one is not reached by a majority of the voters: callers may not
 // reach it either, even if its state is fresh. A leader is exempt, since it continues to lead only if no other voter takes over.
-func (n *Node) cutOffFromVoters() error {
+func (n *Node) checkReachable() error {
 	if leader := n.raft.LeaderID(); leader == "" || leader == n.cfg.ID {
 		return nil
 	}
 	return n.reach.CheckInbound()
 }
 
-// fresh returns why this node cannot verify tokens; nil if it can. It needs no leader while its state is fresh.
-func (n *Node) fresh() error {
+// checkFresh returns why this node cannot verify tokens; nil if it can. It needs no leader while its state is fresh.
+func (n *Node) checkFresh() error {
 	state := n.fsm.State()
 	bound := state.View().Settings().MaxStaleness
 	age, known := n.freshness.Age(state)
@@ -58,16 +58,16 @@ func (n *Node) fresh() error {
 	}
 }
 
-// serving returns why the node takes no writes, or nil.
-func (n *Node) serving() error {
+// checkServing returns why the node takes no writes, or nil.
+func (n *Node) checkServing() error {
 	if n.draining.Load() {
 		return fault.ErrShuttingDown
 	}
-	return n.reading()
+	return n.checkReadable()
 }
 
-// leaderWritable returns why this node cannot forward writes to the leader or, if it leads, cannot carry them out.
-func (n *Node) leaderWritable() error {
+// checkLeader returns why this node cannot forward writes to the leader or, if it leads, cannot carry them out.
+func (n *Node) checkLeader() error {
 	switch leader := n.raft.LeaderID(); {
 	case leader == "":
 		return fault.ErrNoLeader
@@ -85,8 +85,8 @@ func (n *Node) leaderWritable() error {
 	return cmp.Or(n.trail.Failing(), n.keyring.Keyring.Missing())
 }
 
-// reading returns an error if the node must not answer from its state. It may answer while it shuts down, and without a leader.
-func (n *Node) reading() error {
+// checkReadable returns an error if the node must not answer from its state. It may answer while it shuts down, and without a leader.
+func (n *Node) checkReadable() error {
 	switch {
 	case n.Live() != nil:
 		return n.Live()
@@ -102,13 +102,13 @@ func (n *Node) reading() error {
 	return err
 }
 
-// startTime is how long a node that was started waits for the others: they may be starting too.
-const startTime = 5 * time.Second
+// startGrace is how long a newly started node does not count as isolated: the others may be starting too.
+const startGrace = 5 * time.Second
 
 // isolated reports whether this node has not heard from a majority of the voters lately, so that no leader is to be expected.
 func (n *Node) isolated() bool {
 	if _, ever := n.clock.Last(); !ever {
-		return n.cfg.Mono()-n.started > startTime
+		return n.cfg.Mono()-n.started > startGrace
 	}
 	return n.clock.Uncertainty() > 0
 }

@@ -92,7 +92,7 @@ func (n *Node) watchMetrics() {
 		{"keyquorum_audit_waiting", "Audit records that are waiting to be written.", func() float64 { return float64(n.trail.Health().Waiting) }},
 		{"keyquorum_audit_missing", "Audit records that are missing in this node's files, and that it requests from other nodes.", func() float64 { return float64(n.trail.Health().Missing) }},
 		{"keyquorum_audit_failing", "1 while the audit file cannot be written.", func() float64 { return boolValue(n.trail.Health().Failing) }},
-		{"keyquorum_writes_refused", "1 while this node refuses some or all writes.", func() float64 { return boolValue(n.writable() != nil) }},
+		{"keyquorum_writes_refused", "1 while this node refuses some or all writes.", func() float64 { return boolValue(n.checkWritable() != nil) }},
 		{"keyquorum_warnings", "Warnings in this node's status.", func() float64 { return float64(len(n.warnings())) }},
 		{"keyquorum_certificates_expiring", "Certificates of this node, its CAs and its clients that expire soon.", func() float64 { return float64(len(n.certificateWarnings())) }},
 		{"keyquorum_api_tokens_expiring", "API tokens that expire soon.", func() float64 { return float64(len(n.apiTokenWarnings())) }},

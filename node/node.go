@@ -84,7 +84,7 @@ type Node struct {
 	draining atomic.Bool
 	// halted gets the error that ends the node.
 	halted chan error
-	// goodbye is freshness.Service.Goodbye.
+	// goodbye tells the leader that this node has stopped verifying.
 	goodbye func(context.Context)
 
 	overload rpc.Overload
@@ -148,17 +148,17 @@ func (n *Node) startRaft() (err error) {
 	return err
 }
 
-// build makes what works with Raft. None of it starts anything by itself.
+// build creates the parts that depend on Raft. Run starts them.
 func (n *Node) build() {
 	n.gate = &admission.Gate{Log: n.raft, State: n.fsm, Disk: n.space, Audit: n.trail, Origin: n.origin()}
 	n.clock = clock.New(clock.Config{
 		Self: n.cfg.ID, Wall: n.cfg.Wall, Mono: n.cfg.Mono, Voters: n.raft.Voters, Measure: n.measureClock, Logger: n.log,
-		Plausible: func(t time.Time) bool { return n.fresh() == nil && n.fsm.View().Time().Sub(t) <= fsm.MaxAhead },
+		Plausible: func(t time.Time) bool { return n.checkFresh() == nil && n.fsm.View().Time().Sub(t) <= fsm.MaxAhead },
 		LogTime:   func() time.Time { return n.fsm.View().Time() },
 	})
 	n.buildFreshness()
 	leader := &rpc.Leader{
-		Self: n.cfg.ID, Current: n.raft.LeaderID, Serving: n.serving, Isolated: n.isolated, URL: n.peers.URL,
+		Self: n.cfg.ID, Current: n.raft.LeaderID, Serving: n.checkServing, Isolated: n.isolated, URL: n.peers.URL,
 		HTTP: n.peers.Forwarding, Unsent: peers.Unsent,
 	}
 	n.logTime = logtime.New(logtime.Config{
@@ -166,7 +166,7 @@ func (n *Node) build() {
 	})
 	ring := &keyring.Keyring{Keyring: n.cfg.Keyring, View: n.fsm.View}
 	n.keyring = &keyring.Service{
-		Keyring: ring, Self: n.cfg.ID, Peers: n.peers, Leader: leader, Propose: n.gate.Propose, Reading: n.reading, Round: n.freshness.Round, Logger: n.log,
+		Keyring: ring, Self: n.cfg.ID, Peers: n.peers, Leader: leader, Propose: n.gate.Propose, Reading: n.checkReadable, Round: n.freshness.Round, Logger: n.log,
 	}
 	n.watcher = &keyring.Watcher{Keyring: ring, Provider: n.cfg.KeyringProvider, Interval: n.cfg.KeyringInterval, Save: n.cfg.SaveKeyring, Logger: n.log}
 	n.members = members.NewService(members.ServiceConfig{
@@ -175,7 +175,7 @@ func (n *Node) build() {
 			RPCAddress: n.cfg.RPCAddress, RaftAddress: n.cfg.RaftAddress, Format: n.cfg.MaxFormat,
 		},
 		Raft: n.raft, FSM: n.fsm, Peers: n.peers, Discovery: n.cfg.Discovery, Keyring: ring, Timing: n.cfg.Timing, Leader: leader,
-		Propose: n.gate.Propose, Leading: n.leading.Load, Fresh: n.fresh, Unfit: func() error { return cmp.Or(n.unfitToLead(), n.reach.CheckOutbound()) },
+		Propose: n.gate.Propose, Leading: n.leading.Load, Fresh: n.checkFresh, Unfit: func() error { return cmp.Or(n.unfitToLead(), n.reach.CheckOutbound()) },
 		Logs: n.cfg.Logs, Measure: n.clock.MeasureNow, Mono: n.cfg.Mono, Origin: n.origin(), Logger: n.log,
 	})
 	n.recovery = recovery.New(n.members, n.cfg.Stable, n.cfg.Wall)
@@ -187,13 +187,13 @@ func (n *Node) build() {
 	})
 	n.timing = &timing.Monitor{Timing: n.cfg.Timing, Self: n.cfg.ID, View: n.fsm.View, Voters: n.raft.Voters, RoundTrips: n.clock.RoundTrips, Logger: n.log}
 	tokens := keys.New(keys.Config{
-		Node: n.cfg.Name, Leader: leader, Reading: n.reading, State: n.fsm.State, Freshness: n.freshness, Settler: revocation.Settler{Revocation: n.revocation}, Keyring: ring,
+		Node: n.cfg.Name, Leader: leader, Reading: n.checkReadable, State: n.fsm.State, Freshness: n.freshness, Settler: revocation.Settler{Revocation: n.revocation}, Keyring: ring,
 		Propose: n.gate.Propose, Keep: n.leases.Keep, Now: n.clock.Now, Last: n.logTime.Last, Uncertainty: n.clock.Uncertainty, Logger: n.log, Unconfirmed: n.raft.Unconfirmed,
 		Surplus: func(sessions int) { n.metrics.surplus.Add(float64(sessions)) }, Progress: rejoinHooks{n},
 		Secrets: ring, Endings: n.fsm, Registry: n.cfg.Registry,
 	})
 	audit := &auditing.Service{
-		Trail: n.trail, Self: n.cfg.ID, View: n.fsm.View, Reading: n.reading, Round: n.freshness.Round,
+		Trail: n.trail, Self: n.cfg.ID, View: n.fsm.View, Reading: n.checkReadable, Round: n.freshness.Round,
 	}
 	n.Services.Tokens, n.Services.Sessions, n.Services.Leases = tokens, tokens, n.leases
 	n.Services.Keyring, n.Services.Membership = n.keyring, membership{n.members, n.space}
@@ -202,7 +202,7 @@ func (n *Node) build() {
 	n.Services.Settings = &settings.Service{Leader: leader, View: n.fsm.View, Unfounded: n.members.Unfounded, Propose: n.gate.Propose}
 	n.access = &access.Service{
 		Leader: leader, State: n.fsm.State, Age: n.freshness.Age, Propose: n.gate.Propose, Settle: n.revocation.WaitForAll,
-		Now: n.logTime.Now, Last: n.logTime.Last, Serving: n.serving,
+		Now: n.logTime.Now, Last: n.logTime.Last, Serving: n.checkServing,
 	}
 	n.Services.Access, n.Services.Inspect = n.access, inspector{tokens, n}
 	n.Services.Backup = &backups.Service{Node: backupSource{n}, Keyring: n.cfg.Keyring, Logger: n.log}
@@ -233,7 +233,7 @@ func (n *Node) buildFreshness() {
 			last, ever := n.logTime.Last()
 			return last.Add(n.clock.Uncertainty()), ever
 		},
-		Reading: n.reading, Stable: n.cfg.Stable, Logger: n.log,
+		Reading: n.checkReadable, Stable: n.cfg.Stable, Logger: n.log,
 	})
 	service.Settle, service.Holders = n.leases.Confirm, n.leases
 	n.revocation = revocation.New(revocation.Config{
@@ -244,7 +244,7 @@ func (n *Node) buildFreshness() {
 	n.Services.Freshness, n.goodbye = service, service.Goodbye
 }
 
-// buildServers makes the servers.
+// buildServers creates the HTTP servers for requests and for probes.
 func (n *Node) buildServers() {
 	cfg := rpc.Config{
 		Services: n.Services, Name: n.cfg.Name, Ready: n.Ready, Live: n.Live, MayBeMember: n.members.MayBeMember,
@@ -270,8 +270,8 @@ func (n *Node) buildServers() {
 	}
 }
 
-// hosts returns the names at which callers without TLS may address a listener. The node's name is not among them on loopback: nobody
-// needs it there, and a network that a laptop joins can have a short name lead to a web page.
+// hosts returns the host names that requests without TLS may use. On loopback, the node's name is left out: nobody needs
+// it there, and on a network that a laptop joins, that short name could belong to a hostile web page.
 func (n *Node) hosts(l net.Listener) []string {
 	hosts := append([]string{n.cfg.RPCAddress}, n.cfg.AllowHost...)
 	if at, ok := l.Addr().(*net.TCPAddr); ok && at.IP.IsLoopback() {
@@ -295,7 +295,7 @@ func (n *Node) Leading() bool { return n.leading.Load() }
 // HoldsMasterKey reports whether the node holds the master key with the id.
 func (n *Node) HoldsMasterKey(id uint32) bool { return n.cfg.Keyring.Has(id) }
 
-// origin is what the record says of changes that the node makes by itself.
+// origin names this node in the audit records of changes that it makes by itself.
 func (n *Node) origin() fsm.Origin { return fsm.Origin{Actor: "keyquorum", Node: n.cfg.Name} }
 
 // halt ends the node: its state, or what it depends on, can no longer be trusted.
@@ -317,10 +317,10 @@ func (n *Node) others() []string {
 	return ids
 }
 
-// addresses finds members' Raft addresses: where a member itself says that it is now, by discovery; else in its
-// record, which is newer than Raft's configuration where an address has changed. Records change only through a leader:
-// without discovery, members that had all moved would never elect one. A connection begins with the id of the member
-// that it is for, so nobody else answers at an address that is out of date.
+// addresses finds the members' Raft addresses. It prefers the address that a member announces by discovery, and falls
+// back to the member's record, which is newer than Raft's configuration. Records change only through a leader, so without
+// discovery, members that had all moved could never elect one. An outdated address does no harm: each connection begins
+// with the id of the member that it is for, and any other node closes it.
 type addresses struct{ node *Node }
 
 // ServerAddr implements raft.ServerAddressProvider.

@@ -36,13 +36,13 @@ func (n *Node) Run(ctx context.Context) error {
 	var log errgroup.Group // outlives the tasks: they propose until they are done
 	proposing, stopProposing := context.WithCancel(context.WithoutCancel(ctx))
 	log.Go(func() error { return n.raft.Run(proposing) })
-	var front, probes errgroup.Group // probes are answered until the end, also that the node drains
+	var front, probes errgroup.Group // probes are answered until the very end, so that they can report the shutdown
 	front.Go(func() error { return n.serve(n.server, n.cfg.RPCListener, stop) })
 	if n.probes != nil {
 		probes.Go(func() error { return n.serve(n.probes, n.cfg.ProbeListener, stop) })
 	}
 
-	halted := n.untilEnd(ctx, work)
+	halted := n.awaitStopSignal(ctx, work)
 	n.draining.Store(true)
 	if halted == nil {
 		halted = n.drain(context.WithoutCancel(ctx), &front)
@@ -58,7 +58,7 @@ func (n *Node) Run(ctx context.Context) error {
 		stopProposing()
 		ended <- errors.Join(err, log.Wait(), n.close(), probes.Wait())
 	}()
-	return n.joined(halted, ended)
+	return n.awaitShutdown(halted, ended)
 }
 
 // startTasks starts the background work that every member does.
@@ -85,10 +85,10 @@ func (n *Node) startTasks(start func(what string, run func(context.Context) erro
 	start("overdue sessions", func(ctx context.Context) error { return overdue.Run(ctx, overdueNode{n}, n.log) })
 }
 
-// sayGoodbye lets revocations no longer wait for this node. It says nothing if the node ends because of an error, or if callers can still
-// verify from their memory because of its answers.
+// sayGoodbye tells the leader that revocations need not wait for this node. It is skipped if the node stops because of an
+// error, or if clients may still be using leases from it.
 func (n *Node) sayGoodbye(ctx context.Context, err error) {
-	if err != nil || n.reading() != nil || n.leases.InUse() {
+	if err != nil || n.checkReadable() != nil || n.leases.InUse() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
@@ -100,9 +100,9 @@ func (n *Node) sayGoodbye(ctx context.Context, err error) {
 // closing the node's stores, since that could hang too.
 var ErrStuck = errors.New("the node did not shut down in time: end the process")
 
-// joined waits until everything that Run started has ended. If the node halts, it waits for at most Timing.Drain, since a disk that
+// awaitShutdown waits until everything that Run started has ended. If the node halts, it waits for at most Timing.Drain, since a disk that
 // hangs may be the cause.
-func (n *Node) joined(halted error, ended <-chan error) error {
+func (n *Node) awaitShutdown(halted error, ended <-chan error) error {
 	if halted == nil {
 		var err error
 		if halted, err = n.unlessHalted(ended); halted == nil {
@@ -139,8 +139,8 @@ func (n *Node) unlessHalted(done <-chan error) (halted, err error) {
 	}
 }
 
-// untilEnd waits until the node has to end, and returns the reason if it halted.
-func (n *Node) untilEnd(ctx, work context.Context) error {
+// awaitStopSignal waits until the node has to end, and returns the reason if it halted.
+func (n *Node) awaitStopSignal(ctx, work context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil

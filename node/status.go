@@ -64,7 +64,7 @@ func (c *cluster) Status(context.Context, *v1.StatusRequest) (*v1.StatusResponse
 	if err := n.Ready(); err != nil {
 		res.Ready, res.NotReadyBecause = false, err.Error()
 	}
-	if err := n.writable(); err != nil {
+	if err := n.checkWritable(); err != nil {
 		res.WritesRefusedBecause = err.Error()
 	}
 	holders, _ := n.leases.Holders()
@@ -73,14 +73,14 @@ func (c *cluster) Status(context.Context, *v1.StatusRequest) (*v1.StatusResponse
 	return res, nil
 }
 
-// writable returns why the node refuses some or all writes, or nil.
-func (n *Node) writable() error {
+// checkWritable returns why the node refuses some or all writes, or nil.
+func (n *Node) checkWritable() error {
 	return cmp.Or(
-		n.serving(),
+		n.checkServing(),
 		n.certificateExpired(),
-		n.leaderWritable(),
+		n.checkLeader(),
 		n.space.CheckIssue(),
-		n.fresh(),
+		n.checkFresh(),
 		n.overload.RefusesWrites(),
 	)
 }

@@ -113,7 +113,7 @@ func (t *Trail) get(ctx context.Context, id string, g audit.Gap) (chunk, error) 
 		next = c.last().Sequence + 1
 	}
 	if head, err := c.before.Follow(c.entries); err != nil || head.Hash != g.Last {
-		t.cfg.Logger.Error("a node has other audit records than the cluster", "from_node", id, "from", c.before.Sequence+1, "to", g.To)
+		t.cfg.Logger.Error("a node's audit records do not match the cluster's audit chain", "from_node", id, "from", c.before.Sequence+1, "to", g.To)
 		return chunk{}, nil
 	}
 	return c, nil

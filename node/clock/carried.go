@@ -5,8 +5,8 @@ import "time"
 // sameTime is how close two times are that count as the same here. Clocks that only carry the time on can drift apart by that much.
 const sameTime = 30 * time.Second
 
-// memory limits how long a time counts as shown: after a day, another one has replaced it, however long it was there before.
-const memory = 24 * time.Hour
+// maxHeld limits carried.held. So a time that the clocks show for a day replaces any earlier one.
+const maxHeld = 24 * time.Hour
 
 // carried is the time that the voters' clocks showed for most of the time since this node started, or of the last days, carried on by
 // the node's monotonic clock. It stays right while the clocks are wrong for a while, so it shows later whether they were.
@@ -26,7 +26,7 @@ func (c *carried) count(base time.Time, now time.Duration, plausible bool) {
 	c.at = now
 	switch {
 	case base.Sub(c.base).Abs() < sameTime:
-		c.base, c.held = base, min(c.held+passed, memory)
+		c.base, c.held = base, min(c.held+passed, maxHeld)
 	case !plausible:
 	case passed < c.held:
 		c.held -= passed

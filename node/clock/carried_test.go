@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // shift puts the clocks of all voters off, and the log's time with them if they are ahead.
@@ -64,7 +66,7 @@ func TestClocksThatFellBehindAreNotConfirmed(t *testing.T) {
 	})
 }
 
-// Clocks that were wrong for a month and have been right for a day may show the old time again: it does not count then.
+// Clocks that were wrong for days and have been right for a day may show the old time again: it does not count then.
 func TestATimeFromLongAgoIsNotConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld("a", "a", "b", "c")
@@ -74,7 +76,7 @@ func TestATimeFromLongAgoIsNotConfirmed(t *testing.T) {
 			w.carried = -time.Hour
 		})
 		c := w.run(t)
-		pass(30 * 24 * time.Hour)
+		pass(testkit.ByLevel[time.Duration](3, 30, 30) * 24 * time.Hour)
 		wantCarried(t, "while the clocks are behind", -time.Hour, c.Carried(), true, c.Confirmed())
 		w.set(func() { w.carried = 0 })
 		w.shift(0)

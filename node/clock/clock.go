@@ -153,7 +153,7 @@ func (c *Clock) refuted(k *known, now time.Duration) bool {
 	return log.Before(k.log) || log.After(k.log) && k.base.Add(now).Sub(log) > c.cfg.MaxAge && c.cfg.Plausible(log)
 }
 
-// drift is for the largest error of a machine's monotonic clock: a tenth of the true time.
+// drift divides a measured duration to give its largest error: a clock that is 10% slow shows 9 of 10 seconds.
 const drift = 9
 
 // Uncertainty returns how much further than Config.Agreement Now and Last can be off. It is 0 while measurements come in, and else a

@@ -1,7 +1,6 @@
 package clock_test
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/node/clock"
 )
 
@@ -28,7 +28,7 @@ type world struct {
 	hanging map[string]bool          // voters that never answer
 	carried time.Duration            // error of what the other voters have carried on
 	logTime time.Time
-	log     bytes.Buffer
+	log     testkit.Log
 	// interval is the time between two rounds; the default if zero.
 	interval time.Duration
 }
@@ -74,19 +74,6 @@ func (w *world) state(id string) (cut, hanging bool) {
 	return w.cut[id], w.hanging[id]
 }
 
-// Write appends to the log.
-func (w *world) Write(line []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.log.Write(line)
-}
-
-func (w *world) logged() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.log.String()
-}
-
 func (w *world) measure(ctx context.Context, id string) (wall, carried time.Time, err error) {
 	there, back := w.path(id)
 	cut, hanging := w.state(id)
@@ -120,7 +107,7 @@ func (w *world) run(t *testing.T) *clock.Clock {
 		Mono:    func() time.Duration { return time.Since(w.start) },
 		Voters:  w.votersNow,
 		Measure: w.measure, Plausible: w.plausible, Interval: w.interval, MaxAge: 10 * w.interval,
-		Logger: slog.New(slog.NewTextHandler(w, nil)),
+		Logger: slog.New(slog.NewTextHandler(&w.log, nil)),
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
@@ -183,8 +170,8 @@ func TestANodeInNoClusterKnowsNoTimeAndDoesNotComplain(t *testing.T) {
 		if _, ever := c.Last(); ever {
 			t.Error("Last says that the time was known once")
 		}
-		if w.logged() != "" {
-			t.Errorf("logged: %s", w.logged())
+		if w.log.String() != "" {
+			t.Errorf("logged: %s", w.log.String())
 		}
 	})
 }
@@ -228,8 +215,8 @@ func TestTheLeadersClockAYearAhead(t *testing.T) {
 		if off := c.Offsets()["leader"]; (off - year).Abs() > 2*time.Millisecond {
 			t.Errorf("the leader's offset is %v, want a year", off)
 		}
-		if n := strings.Count(w.logged(), "voter=leader"); n != 1 {
-			t.Errorf("reported %d times, want once:\n%s", n, w.logged())
+		if n := strings.Count(w.log.String(), "voter=leader"); n != 1 {
+			t.Errorf("reported %d times, want once:\n%s", n, w.log.String())
 		}
 	})
 }
@@ -253,9 +240,9 @@ func TestTheOwnClockAYearAhead(t *testing.T) {
 		}
 		pass(time.Second)
 		knows(t, c, time.Millisecond)
-		if !strings.Contains(w.logged(), "this node's wall clock is off") ||
-			!strings.Contains(w.logged(), "right again") {
-			t.Errorf("not reported:\n%s", w.logged())
+		if !strings.Contains(w.log.String(), "this node's wall clock is off") ||
+			!strings.Contains(w.log.String(), "right again") {
+			t.Errorf("not reported:\n%s", w.log.String())
 		}
 	})
 }
@@ -289,8 +276,8 @@ func TestAMajorityOutOfReach(t *testing.T) {
 		w.set(func() { w.offset["a"] = 0 })
 		pass(time.Second)
 		knows(t, c, time.Millisecond)
-		if n := strings.Count(w.logged(), "time is unknown"); n != 1 {
-			t.Errorf("reported %d times, want once:\n%s", n, w.logged())
+		if n := strings.Count(w.log.String(), "time is unknown"); n != 1 {
+			t.Errorf("reported %d times, want once:\n%s", n, w.log.String())
 		}
 	})
 }
@@ -301,13 +288,13 @@ func TestAClusterThatDoesNotAgreeIsReportedOnce(t *testing.T) {
 		w.offset["b"] = time.Second
 		c := w.run(t)
 		pass(9 * time.Second)
-		if w.logged() != "" {
-			t.Errorf("reported too early: %s", w.logged())
+		if w.log.String() != "" {
+			t.Errorf("reported too early: %s", w.log.String())
 		}
 		pass(time.Minute)
 		knowsNot(t, c)
-		if n := strings.Count(w.logged(), "time is unknown"); n != 1 {
-			t.Errorf("reported %d times, want once:\n%s", n, w.logged())
+		if n := strings.Count(w.log.String(), "time is unknown"); n != 1 {
+			t.Errorf("reported %d times, want once:\n%s", n, w.log.String())
 		}
 	})
 }

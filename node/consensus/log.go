@@ -10,15 +10,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Logger writes Raft's log to another one, a level lower: what Raft calls information helps only to find a fault. So do the
-// warnings that come whenever a member starts, stops or catches up.
+// Logger passes Raft's messages to another logger, one level lower: what Raft logs as information is only useful for
+// debugging. The warnings that appear whenever a member starts, stops or catches up become debug messages too.
 func Logger(to *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Off, Output: io.Discard})
 	l.RegisterSink(sink{to: to})
 	return l
 }
 
-// ordinary are messages of Raft's that accompany the ordinary life of a cluster.
+// ordinary has the messages of Raft that also occur in a healthy cluster.
 var ordinary = map[string]bool{
 	"failed to heartbeat to":                                     true, // again and again; node/reach tells of a member that is silent
 	"failed to appendEntries to":                                 true,

@@ -187,13 +187,13 @@ func (p *Proposer) flush(ctx context.Context, first *request) {
 // gather returns the commands that wait, up to maxBatch. It leaves out those whose callers gave up, and those that need the time
 // if it is not known.
 func (p *Proposer) gather(first *request) []*request {
-	_, timeless := p.cfg.Now()
+	_, noTime := p.cfg.Now()
 	var batch []*request
 	add := func(r *request) {
 		switch {
 		case !r.taken.CompareAndSwap(false, true):
-		case timeless != nil && fsm.NeedsTime(r.cmd.Op):
-			fail([]*request{r}, timeless)
+		case noTime != nil && fsm.NeedsTime(r.cmd.Op):
+			fail([]*request{r}, noTime)
 		default:
 			batch = append(batch, r)
 		}

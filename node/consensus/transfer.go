@@ -19,7 +19,7 @@ import (
 // lead, or ctx ends first.
 func (r *Raft) AwaitLeadership(ctx context.Context) bool { return r.barrier(ctx, time.Now()) }
 
-// barrier is AwaitLeadership.
+// barrier implements AwaitLeadership.
 //
 // A transfer of leadership can hang, also one of an earlier term, in which this node was deposed while the other did not answer
 // (issue 696 of hashicorp/raft): Raft then refuses all writes whenever the node leads. If that is still so when a transfer that

@@ -94,13 +94,13 @@ func (m *Monitor) poll(ctx context.Context, position uint64) {
 	}
 	switch majority := len(voters)/2 + 1; {
 	case votes[most] < majority:
-		log.Error("the states of the members differ, and no majority of the voters has the same: until one has, only nodes whose state is the leader's " +
+		log.Error("the states of the members differ, and no majority of the voters agrees: until one does, only nodes that agree with the leader " +
 			"verify tokens. If this goes on, remove each member that is not ready, empty its data directory, and let it join again")
 	case most == mine:
-		log.Warn("another node's state differs from that of the majority: it should end by itself")
+		log.Warn("another node's state differs from that of the majority: that node should exit by itself")
 	default:
-		m.cfg.Halt(fmt.Errorf("%w: %d of %d voters have another state at position %d of the log. Restart this node. "+
-			"If it ends like this again, empty its data directory, and let it join as a new member", fault.ErrDiverged, votes[most], len(voters), position))
+		m.cfg.Halt(fmt.Errorf("%w: %d of %d voters have a different state at position %d of the log. Restart this node. "+
+			"If this happens again, empty its data directory, and let it join as a new member", fault.ErrDiverged, votes[most], len(voters), position))
 	}
 }
 

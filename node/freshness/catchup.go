@@ -21,7 +21,8 @@ const (
 
 // Leader tells how far the cluster is. Service is one.
 type Leader interface {
-	// LeaderPosition returns the position of the leader's state. No revocation waits for a node because it has asked.
+	// LeaderPosition returns the position of the leader's state. Unlike a request for a tick, this request does
+	// not make revocations wait for the node.
 	LeaderPosition(ctx context.Context) (uint64, error)
 }
 
@@ -47,8 +48,8 @@ func (c *catchUp) measured(lag, roundTrip time.Duration) bool {
 
 func (c *catchUp) reset() { c.lowest, c.steady = math.MaxInt64, 0 }
 
-// returning reports whether the node has to catch up before it asks for a tick.
-func (f *Freshness) returning() bool {
+// mustCatchUp reports whether the node has to catch up before it asks for a tick.
+func (f *Freshness) mustCatchUp() bool {
 	if f.cfg.Leader == nil {
 		return false
 	}
@@ -61,7 +62,7 @@ func (f *Freshness) returning() bool {
 func (f *Freshness) awaitCaughtUp(ctx context.Context) error {
 	c := &f.catchUp
 	// The result holds for the next round too, as this one may have no time left for its tick.
-	for f.returning() && time.Since(c.done) > f.bound()/timeouts {
+	for f.mustCatchUp() && time.Since(c.done) > f.bound()/timeoutDivisor {
 		asked := time.Now()
 		target, err := f.cfg.Leader.LeaderPosition(ctx)
 		c.target.Store(target)

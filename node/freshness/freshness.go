@@ -26,11 +26,11 @@ import (
 )
 
 const (
-	// perBound is how many rounds there are within max-staleness, so that the state stays fresh if a round is lost, or a leader
+	// roundsPerBound is how many rounds there are within max-staleness, so that the state stays fresh if a round is lost, or a leader
 	// is elected.
-	perBound = 5
-	// Rounds, and requests that wait for one, time out after max-staleness/timeouts. That leaves time for a second round.
-	timeouts = 2
+	roundsPerBound = 5
+	// Rounds, and requests that wait for one, time out after max-staleness/timeoutDivisor. That leaves time for a second round.
+	timeoutDivisor = 2
 	// Gap is the shortest time from the start of one round to that of the next, unless it is urgent: forged tokens that look
 	// newer than the state cause one round in that time, however many there are.
 	Gap = 20 * time.Millisecond
@@ -63,7 +63,7 @@ type Config struct {
 type Freshness struct {
 	cfg   Config
 	proof atomic.Pointer[proof]
-	// wanted has a token while a request waits for next.
+	// wanted holds a signal while a request waits for the next round.
 	wanted  chan struct{}
 	catchUp catchUp
 
@@ -73,7 +73,7 @@ type Freshness struct {
 	ended bool
 }
 
-// proof says at which time, by both clocks, a state had everything. It is never changed once published.
+// proof says that a state has all writes that were acknowledged before a time, by both clocks. It is never changed once published.
 type proof struct {
 	state *fsm.State
 	mono  time.Duration
@@ -113,7 +113,7 @@ func (f *Freshness) Age(state *fsm.State) (age time.Duration, proved bool) {
 // acknowledged before the call. It returns fault.ErrBehind if this takes longer than half of max-staleness, or ctx ends. Urgent
 // rounds ignore Gap.
 func (f *Freshness) Round(ctx context.Context, urgent bool) error {
-	ctx, cancel := context.WithTimeout(ctx, f.bound()/timeouts)
+	ctx, cancel := context.WithTimeout(ctx, f.bound()/timeoutDivisor)
 	defer cancel()
 	var last error
 	for {
@@ -130,7 +130,7 @@ func (f *Freshness) Round(ctx context.Context, urgent bool) error {
 			if last == nil {
 				last = ctx.Err()
 			}
-			return fmt.Errorf("%w: it could not learn in time what has been acknowledged (%w)", fault.ErrBehind, last)
+			return fmt.Errorf("%w: it could not confirm with the leader in time that its state is current (%w)", fault.ErrBehind, last)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func (f *Freshness) Run(ctx context.Context) error {
 			}
 		}
 		began = time.Now()
-		failed = !f.once(ctx)
+		failed = !f.runRound(ctx)
 		timer.Reset(f.pause(failed))
 	}
 }
@@ -40,7 +40,7 @@ func (f *Freshness) pause(failed bool) time.Duration {
 	if failed {
 		return retryAfter
 	}
-	return f.bound() / perBound
+	return f.bound() / roundsPerBound
 }
 
 // keepGap waits until Gap has passed since began, and returns false if ctx ends first. An urgent round waits only if the one
@@ -54,16 +54,16 @@ func (f *Freshness) keepGap(ctx context.Context, began time.Time, failed bool) b
 			return false
 		case <-timer.C:
 			return true
-		case <-f.wanted: // by one more
+		case <-f.wanted: // another request has joined, which may be urgent
 		}
 	}
 	return true
 }
 
-// once runs one round. A regular round is stopped as soon as a request waits for a new one, since the leader answers a regular
-// one later.
-func (f *Freshness) once(ctx context.Context) bool {
-	bounded, cancel := context.WithTimeout(ctx, f.bound()/timeouts)
+// runRound runs one round. A regular round is cancelled as soon as a request needs a new one, since the leader delays
+// its response to regular rounds.
+func (f *Freshness) runRound(ctx context.Context) bool {
+	bounded, cancel := context.WithTimeout(ctx, f.bound()/timeoutDivisor)
 	defer cancel()
 	begun := f.cfg.Mono()
 	r := f.startRound()
@@ -82,19 +82,19 @@ func (f *Freshness) once(ctx context.Context) bool {
 }
 
 // errSuperseded stops a regular round.
-var errSuperseded = errors.New("another round is waited for")
+var errSuperseded = errors.New("a request needs a newer round")
 
 func (f *Freshness) await(r *round, proved <-chan error, cancel context.CancelFunc) error {
-	if r.waited || f.returning() { // only the first tick after an outage reports its length
+	if r.waited || f.mustCatchUp() { // only the first tick after an outage reports its length
 		return <-proved
 	}
 	select {
 	case err := <-proved:
 		return err
 	case <-f.wanted:
-		pace.Wake(f.wanted) // for who starts the next round
+		pace.Wake(f.wanted) // pass the signal on to Run
 		cancel()
-		if err := <-proved; err == nil { // it was just done
+		if err := <-proved; err == nil { // it finished before the cancellation
 			return nil
 		}
 		return errSuperseded

@@ -59,13 +59,13 @@ func (s *Service) Tick(ctx context.Context, req *peerv1.TickRequest) (*peerv1.Ti
 	return &peerv1.TickResponse{Position: position, Digest: s.FSM.Digest(position), SilenceNanos: int64(silence)}, nil
 }
 
-// maxApplied is how long a request for a position waits for it. The asker asks again.
-const maxApplied = time.Second
+// maxAppliedWait limits how long Applied waits for a position. The leader then asks again.
+const maxAppliedWait = time.Second
 
 // Applied implements peerv1connect.FreshnessServiceHandler. It is a member's side of the wait in package revocation, and
 // also compares digests. If this node or its lease holders do not reach the position in time, it returns an earlier one.
 func (s *Service) Applied(ctx context.Context, req *peerv1.AppliedRequest) (*peerv1.AppliedResponse, error) {
-	bounded, cancel := context.WithTimeout(ctx, maxApplied)
+	bounded, cancel := context.WithTimeout(ctx, maxAppliedWait)
 	defer cancel()
 	_, err := s.FSM.Wait(bounded, func(v *fsm.View) bool { return v.Position() >= req.GetPosition() })
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
@@ -106,13 +106,13 @@ func (s *Service) RequestTick(ctx context.Context, waited bool) (uint64, error) 
 	_, err = s.FSM.Wait(ctx, func(v *fsm.View) bool { return v.Position() >= tick.GetPosition() })
 	s.wasSilent(time.Duration(tick.GetSilenceNanos()))
 	if err == nil && !s.Same(tick.GetPosition(), tick.GetDigest()) {
-		return 0, fmt.Errorf("%w: the leader has another one at position %d of the log", fault.ErrDiverged, tick.GetPosition())
+		return 0, fmt.Errorf("%w: it differs from the leader's at position %d of the log", fault.ErrDiverged, tick.GetPosition())
 	}
-	return tick.GetPosition(), nil // it is waited for in any case
+	return tick.GetPosition(), nil // if Wait failed, the caller's own wait for the position fails too
 }
 
-// Goodbye tells the leader that this node has ended, so that no revocation waits for it. The state must count as stale already, for
-// good. It tries until ctx ends, unless this node leads itself.
+// Goodbye tells the leader that this node has ended, so that no revocation waits for it. The node must already have stopped
+// verifying for good. Goodbye tries until ctx ends, unless this node leads itself.
 func (s *Service) Goodbye(ctx context.Context) {
 	for ctx.Err() == nil && s.Leader() != s.Self {
 		last, err := s.request(ctx, &peerv1.TickRequest{NodeId: s.Self, Waited: true})
@@ -126,8 +126,8 @@ func (s *Service) Goodbye(ctx context.Context) {
 	}
 }
 
-// watchLeader is how often a request to the leader checks that it still leads.
-const watchLeader = 50 * time.Millisecond
+// leaderCheckInterval is how often a request to the leader checks that it still leads.
+const leaderCheckInterval = 50 * time.Millisecond
 
 // request sends the request to the leader, and gives up when another node leads.
 func (s *Service) request(ctx context.Context, req *peerv1.TickRequest) (*peerv1.TickResponse, error) {
@@ -175,7 +175,7 @@ func (s *Service) LeaderPosition(ctx context.Context) (uint64, error) {
 func (s *Service) whileLeads(ctx context.Context, leader string) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		for range pace.Every(ctx, watchLeader) {
+		for range pace.Every(ctx, leaderCheckInterval) {
 			if s.Leader() != leader {
 				cancel(fault.ErrNoLeader)
 			}

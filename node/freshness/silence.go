@@ -2,8 +2,8 @@ package freshness
 
 import "time"
 
-// Restarts spares a node that crashed long ago the wait for the leases of its earlier run. They ended with that run's
-// freshness, and the leader knows when that run last asked for a tick.
+// Restarts shortens a restarted node's wait for the leases that it granted before it crashed. Those leases expired when
+// its state became stale, and the leader can tell when that was from the node's last request for a tick.
 type Restarts interface {
 	// LastHeard is Ticks.LastHeard.
 	LastHeard(member string) (at time.Duration, ok bool)

@@ -12,9 +12,9 @@ import (
 	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
-// The leader waits max-staleness/perHold for other regular requests that can share a tick. So a large cluster costs as much as a
+// The leader waits max-staleness/holdDivisor for other regular requests that can share a tick. So a large cluster costs as much as a
 // small one.
-const perHold = 50
+const holdDivisor = 50
 
 // TicksConfig is what Ticks works with. All fields are required.
 type TicksConfig struct {
@@ -41,8 +41,8 @@ type Ticks struct {
 
 	mu   sync.Mutex
 	next *tick // not proposed yet; nil while nobody asks
-	// heard has the latest question of each member.
-	heard map[string]*question
+	// heard has the latest request of each member.
+	heard map[string]*tickRequest
 	ended bool
 }
 
@@ -52,8 +52,8 @@ type leadership struct {
 	since time.Duration // by Mono
 }
 
-// question is a member's request for a tick.
-type question struct {
+// tickRequest is a member's request for a tick.
+type tickRequest struct {
 	at   time.Duration
 	term uint64
 	// given is the position of the tick that the member was given; 0 until then.
@@ -73,16 +73,16 @@ type tick struct {
 
 // NewTicks makes Ticks. Nothing is proposed until Run.
 func NewTicks(cfg TicksConfig) *Ticks {
-	return &Ticks{cfg: cfg, wanted: make(chan struct{}, 1), hurry: make(chan struct{}, 1), heard: make(map[string]*question)}
+	return &Ticks{cfg: cfg, wanted: make(chan struct{}, 1), hurry: make(chan struct{}, 1), heard: make(map[string]*tickRequest)}
 }
 
 // Tick returns the position of a tick that was proposed after the call, and is committed and applied here. It fails if this node
 // does not lead, or if the asker was no member when the tick was applied: a revocation waits only for members.
 func (t *Ticks) Tick(ctx context.Context, asker string, waited bool) (uint64, error) {
-	if !t.cfg.View().Verifiers().Member(asker) { // it costs no entry
+	if !t.cfg.View().Verifiers().Member(asker) { // refused early, so that it costs no log entry
 		return 0, fmt.Errorf("%w: node %s", fault.ErrNoSuchMember, asker)
 	}
-	q := t.hear(asker)
+	q := t.recordRequest(asker)
 	k := t.join(waited, waited)
 	select {
 	case <-k.done:
@@ -101,11 +101,11 @@ func (t *Ticks) Tick(ctx context.Context, asker string, waited bool) (uint64, er
 	return q.given, nil
 }
 
-// hear notes that a member has asked, before its tick can be proposed. So if a change is applied here and the member has not
+// recordRequest notes that a member has asked, before its tick can be proposed. So if a change is applied here and the member has not
 // asked since, the change comes before any tick that the member will get. Requests of one member can be noted out of order: the
 // latest counts.
-func (t *Ticks) hear(asker string) *question {
-	q := &question{at: t.cfg.Mono(), term: t.cfg.Term()}
+func (t *Ticks) recordRequest(asker string) *tickRequest {
+	q := &tickRequest{at: t.cfg.Mono(), term: t.cfg.Term()}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if before := t.heard[asker]; before != nil {
@@ -145,7 +145,7 @@ func (t *Ticks) LastHeard(member string) (at time.Duration, ok bool) {
 	return max(heard, led.since), true
 }
 
-// Goodbye notes that a member has ended. It fails if the member's latest question was not answered with the tick at the position: the
+// Goodbye notes that a member has ended. It fails if the member's latest request was not answered with the tick at the position: the
 // goodbye can be late, and the member's next process fresh already.
 func (t *Ticks) Goodbye(member string, position uint64) error {
 	t.mu.Lock()
@@ -219,7 +219,7 @@ func (t *Ticks) Run(ctx context.Context) error {
 
 // hold waits for others to share the tick, unless a request is urgent.
 func (t *Ticks) hold(ctx context.Context) {
-	timer := time.NewTimer(t.cfg.View().Settings().MaxStaleness / perHold)
+	timer := time.NewTimer(t.cfg.View().Settings().MaxStaleness / holdDivisor)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():

@@ -63,8 +63,8 @@ type RewrapConfig struct {
 // was re-sealed. So entries of a deposed leader, or of two leaders at the same time, do no harm.
 type Rewrapper struct {
 	cfg RewrapConfig
-	// told is the last problem that was logged, so that it is logged only once.
-	told string
+	// logged is the last problem that was logged, so that it is logged only once.
+	logged string
 }
 
 // NewRewrapper creates a Rewrapper.
@@ -90,12 +90,12 @@ func (r *Rewrapper) promote(ctx context.Context) {
 	view := r.cfg.View()
 	newest, ok := Next(view, r.cfg.Keyring.IDs())
 	if !ok {
-		r.told = ""
+		r.logged = ""
 		return
 	}
 	lacking, holders := r.survey(ctx, view.Members(), newest)
 	if len(lacking) > 0 {
-		r.tell(ctx, newest, lacking)
+		r.logWaiting(ctx, newest, lacking)
 		return
 	}
 	check, err := r.cfg.Check(newest)
@@ -106,7 +106,7 @@ func (r *Rewrapper) promote(ctx context.Context) {
 		r.report(ctx, fmt.Errorf("use the newest master key: %w", err))
 		return
 	}
-	r.told = ""
+	r.logged = ""
 	r.cfg.Logger.Info("all members hold the newest master key: new keys are sealed under it from now on",
 		"master_key", newest, "keys_to_rewrap", r.cfg.View().SealedElsewhere())
 }
@@ -140,13 +140,13 @@ func (r *Rewrapper) survey(ctx context.Context, members []fsm.Member, id uint32)
 	return lacking, holders
 }
 
-// tell logs which members the new master key is waiting for, once for each answer.
-func (r *Rewrapper) tell(ctx context.Context, id uint32, lacking []string) {
+// logWaiting logs which members the new master key is waiting for, once for each answer.
+func (r *Rewrapper) logWaiting(ctx context.Context, id uint32, lacking []string) {
 	who := strings.Join(lacking, ", ")
-	if ctx.Err() != nil || who == r.told {
+	if ctx.Err() != nil || who == r.logged {
 		return
 	}
-	r.told = who
+	r.logged = who
 	r.cfg.Logger.Warn("a new master key is waiting until all members hold it: give them the keyring, or remove members that are gone",
 		"master_key", id, "waits_for", who)
 }
@@ -241,9 +241,9 @@ func (r *Rewrapper) propose(ctx context.Context, op fsm.Op) error {
 
 // report logs an error once. It ignores errors that a change of leader explains.
 func (r *Rewrapper) report(ctx context.Context, err error) {
-	if ctx.Err() != nil || errors.Is(err, fault.ErrNotLeader) || err.Error() == r.told {
+	if ctx.Err() != nil || errors.Is(err, fault.ErrNotLeader) || err.Error() == r.logged {
 		return
 	}
-	r.told = err.Error()
+	r.logged = err.Error()
 	r.cfg.Logger.Warn("rotation of the master key failed, will retry", "error", err)
 }

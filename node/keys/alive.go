@@ -89,7 +89,7 @@ func (s *Service) aliveIn(
 	return res, nil
 }
 
-var errCloseToEnd = fmt.Errorf("%w exactly enough this close to the session's end: try again", fault.ErrTimeUnknown)
+var errExpiryUncertain = fmt.Errorf("%w: clock uncertainty is too high to tell whether the session has expired; try again", fault.ErrTimeUnknown)
 
 // judgeWatch never ends a watch only because this node is behind, or unsure of the time.
 func (s *Service) judgeWatch(now time.Time, from reading, w *v1.Watch, id fsm.KeyID) *v1.AliveResponse_Result {
@@ -106,7 +106,7 @@ func (s *Service) judgeWatch(now time.Time, from reading, w *v1.Watch, id fsm.Ke
 	case now.Sub(clocks) > fsm.MaxAhead && clocks.Before(end):
 		return watchUndecided(errAheadOfClocks)
 	case now.Add(-from.uncertainty).Before(end):
-		return watchUndecided(errCloseToEnd)
+		return watchUndecided(errExpiryUncertain)
 	case !from.final && !end.Equal(w.GetExpiresAt().AsTime()): // a refresh or a setting may have moved the end
 		return watchUndecided(fault.ErrBehind)
 	}

@@ -8,11 +8,11 @@ import (
 	"github.com/keyquorum/keyquorum/internal/token"
 )
 
-// early adds the token's key to the state without asking the leader, and reports whether it could. It can if the log entry with
+// applyUnconfirmed adds the token's key to the state without asking the leader, and reports whether it could. It can if the log entry with
 // the key has arrived here, and this node just does not know yet that the entry is committed. The token itself proves that: it is
 // signed after its key was committed, and no two entries have the same key. So a user who logs in far from the leader does not
 // wait for the leader a second time.
-func (s *Service) early(ctx context.Context, from reading, raw string) bool {
+func (s *Service) applyUnconfirmed(ctx context.Context, from reading, raw string) bool {
 	now, err := s.now(from)
 	if err != nil {
 		return false

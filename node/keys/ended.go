@@ -16,9 +16,9 @@ type Endings interface {
 	EndedAfter(position uint64) (keys []fsm.EndedKey, all bool)
 }
 
-// awaitEnd returns the refusal once nobody accepts tokens of the user's ended sessions: the request can be the retry of
-// one that found reuse and stopped waiting. It can also be forged, so it waits, which costs a tick, only after a recent
-// end, and takes no capacity from revocations.
+// awaitEnd returns the refusal once nobody accepts tokens of the user's ended sessions, because the request may be the
+// retry of one that detected reuse and then stopped waiting. The request may also be forged. So awaitEnd waits only if a
+// key of the user has ended recently, as each wait costs a tick, and it has its own limit beside that of revocations.
 func (s *Service) awaitEnd(ctx context.Context, user string, refusal error) error {
 	view := s.view()
 	if err := s.cfg.Reading(); err != nil {

@@ -12,8 +12,8 @@ import (
 )
 
 // logout returns the operation that ends the session of an access or refresh token, or errForged. The token's dates do
-// not matter: who logs out with an expired token wants to be logged out as well. If the session is gone, an earlier
-// call can have ended it and not have returned. Then the operation is a Tick to wait for.
+// not matter: a user with an expired token can still log out. If the session is gone, an earlier
+// call may have ended it and still be waiting. The operation is then a Tick, so that this call waits too.
 func (s *Service) logout(ctx context.Context, raw string) (fsm.Op, error) {
 	if shown, ok := token.ParseRefresh(raw); ok {
 		return s.logoutByRefresh(ctx, shown, raw)

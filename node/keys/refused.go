@@ -20,8 +20,8 @@ type refusals struct {
 	skipped atomic.Int64
 }
 
-// newSample allows one line per second, and up to ten at once.
-func newSample() *rate.Limiter { return rate.NewLimiter(rate.Every(time.Second), 10) }
+// newLogLimiter allows one line per second, and up to ten at once.
+func newLogLimiter() *rate.Limiter { return rate.NewLimiter(rate.Every(time.Second), 10) }
 
 // report logs a refusal, if it is part of the sample. Expired tokens are normal, and are logged at debug level. The log has the
 // user that the token claims, and never the token.

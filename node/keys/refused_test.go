@@ -37,7 +37,7 @@ func TestASampleOfRefusalsIsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 		var log bytes.Buffer
-		r := refusals{log: slog.New(slog.NewTextHandler(&log, nil)), limiter: newSample()}
+		r := refusals{log: slog.New(slog.NewTextHandler(&log, nil)), limiter: newLogLimiter()}
 		for range 1000 {
 			r.report(t.Context(), raw, token.KeyNotFound)
 			r.report(t.Context(), "rub\nbish", token.Malformed)

@@ -1,4 +1,4 @@
-// Package keys is what Keyquorum is for: it issues tokens, each signed with the key of its session, verifies them from the node's
+// Package keys issues tokens, each signed with the key of its session, verifies them from the node's
 // memory, rotates the keys, and ends sessions. It implements TokenService, SessionService and LoginService.
 package keys
 
@@ -75,13 +75,13 @@ type Config struct {
 	Secrets Secrets
 	// Endings lets most refresh tokens of ended sessions be refused without waiting for the Settler; optional.
 	Endings Endings
-	// Keep notes that a caller can keep its verdict on a key, by a state at the position. It returns false if the caller must not:
-	// leases.Book.Keep.
+	// Keep records that a client may cache the tokens of a key that was valid at the position. It returns false if the
+	// client must not. See leases.Book.Keep.
 	Keep func(ctx context.Context, callerID []byte, key fsm.KeyID, position uint64) bool
 	// Propose commits a command.
 	Propose func(context.Context, fsm.Command) (fsm.Result, error)
-	// Now returns the cluster's time, and whether it is known. Last returns it as well if it was known once: the time that has
-	// passed since is then added.
+	// Now returns the cluster's time, and whether it is known. Last also succeeds if the time was known earlier: it
+	// adds the time that has passed since.
 	Now, Last func() (time.Time, bool)
 	// Uncertainty returns how much further off than usual Now and Last can be.
 	Uncertainty func() time.Duration
@@ -132,7 +132,7 @@ func New(cfg Config) *Service {
 	}
 	return &Service{
 		cfg: cfg, ahead: make(chan struct{}, waiters), urgent: make(chan struct{}, waiters),
-		revocations: make(chan struct{}, maxRevocations), large: make(chan struct{}, 1), refusals: refusals{log: cfg.Logger, limiter: newSample()},
+		revocations: make(chan struct{}, maxRevocations), large: make(chan struct{}, 1), refusals: refusals{log: cfg.Logger, limiter: newLogLimiter()},
 		ended: make(chan struct{}, maxRevocations/2), metrics: newMetrics(cfg.Registry),
 	}
 }

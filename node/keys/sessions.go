@@ -129,7 +129,7 @@ func (s *Service) proposeEnd(ctx context.Context, op fsm.Op, user string) (fsm.R
 		case s.large <- struct{}{}:
 			defer func() { <-s.large }()
 		case <-ctx.Done():
-			return fsm.Result{}, fmt.Errorf("%w: others end many sessions now", fault.ErrOverloaded)
+			return fsm.Result{}, fmt.Errorf("%w: other requests are ending many sessions; try again", fault.ErrOverloaded)
 		}
 	}
 	return s.propose(ctx, op)

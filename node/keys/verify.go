@@ -51,7 +51,7 @@ type query struct {
 	audience   string
 	omitClaims bool
 	callerID   []byte
-	// wait for the state that a newer token needs.
+	// wait is set if a token that is newer than the state makes the request wait for a round.
 	wait bool
 }
 
@@ -107,13 +107,13 @@ func (s *Service) judgeCaughtUp(
 	if !q.wait {
 		for i := range judged {
 			if judged[i].pending() {
-				judged[i].err = errNewer
+				judged[i].err = errNewerInBatch
 			}
 		}
 		return judged, from, nil
 	}
 	rpc.WillWait(ctx)
-	if s.early(ctx, from, tokens[0]) {
+	if s.applyUnconfirmed(ctx, from, tokens[0]) {
 		if from, err = s.readNow(level); err != nil {
 			return nil, from, err
 		}
@@ -129,7 +129,7 @@ func (s *Service) judgeCaughtUp(
 	return judged, newer, err
 }
 
-var errNewer = fmt.Errorf("%w: verify it by itself", fault.ErrAhead)
+var errNewerInBatch = fmt.Errorf("%w: verify this token alone, not in a batch", fault.ErrAhead)
 
 // catchUp waits for a freshness round and returns the state after it. If no leader has answered for maxStaleness, it fails at
 // once: forged tokens must not hold up others while there is no quorum. It leaves an eighth of the request's time for the answer,
@@ -169,7 +169,7 @@ func (s *Service) judgeAll(ctx context.Context, from reading, tokens []string, q
 		default:
 			judged[i].verdict = answer(q, verified, reason)
 			if reason == token.None && len(q.callerID) > 0 {
-				judged[i].verdict.Kept = s.kept(ctx, from, q, verified)
+				judged[i].verdict.Kept = s.allowCaching(ctx, from, q, verified)
 			}
 		}
 	}
@@ -183,7 +183,7 @@ func (r reading) mayChange(reason token.Reason) bool {
 }
 
 // errAheadOfClocks means that a token has expired by the log's time, but not by the clocks, and that they differ by much.
-var errAheadOfClocks = fmt.Errorf("%w: the log's time is ahead of the voters' clocks, and the token has expired by only one of them: try again later",
+var errAheadOfClocks = fmt.Errorf("%w: the token has expired by the log's time, but not by the voters' clocks, which are behind it; try again later",
 	fault.ErrTimeUnknown)
 
 // judge returns the verdict with one state, which has the key and the issuer. If the clock is too uncertain to decide,
@@ -209,7 +209,8 @@ func (s *Service) judge(now time.Time, from reading, raw string, q query) (token
 	for _, other := range []time.Time{earliest, now.Add(from.uncertainty)} {
 		_, then, err := s.judgeAt(other, from, raw, q)
 		if err == nil && then != reason {
-			err = fmt.Errorf("%w to less than %v, and the token's dates are closer: try again, or ask another node", fault.ErrTimeUnknown, from.uncertainty)
+			err = fmt.Errorf("%w: a clock uncertainty of %v is too high to tell whether the token is within its lifetime; try again, or ask another node",
+				fault.ErrTimeUnknown, from.uncertainty)
 		}
 		if err != nil {
 			return token.Verified{}, token.None, err
@@ -285,8 +286,8 @@ func answer(q query, verified token.Verified, reason token.Reason) *v1.VerifyRes
 	return res
 }
 
-// kept returns what a caller has to know to keep the verdict on a valid token; nil if it must not.
-func (s *Service) kept(ctx context.Context, from reading, q query, v token.Verified) *v1.Kept {
+// allowCaching returns what a client needs to cache a valid token; nil if it must not cache it.
+func (s *Service) allowCaching(ctx context.Context, from reading, q query, v token.Verified) *v1.Kept {
 	id, _ := fsm.ParseKeyID(v.KeyID)
 	if !s.cfg.Keep(ctx, q.callerID, id, from.view.Position()) {
 		return nil

@@ -142,7 +142,7 @@ func (b *Book) makeRoom(now time.Duration) bool {
 func (b *Book) hold(ctx context.Context, poll <-chan struct{}) error {
 	select {
 	case <-poll:
-	case <-time.After(longest(b.cfg.State().View()) * 3 / 4):
+	case <-time.After(maxLease(b.cfg.State().View()) * 3 / 4):
 	case <-ctx.Done():
 	}
 	return ctx.Err()
@@ -180,7 +180,7 @@ func (b *Book) grant(id holderID, seen uint64, arrived time.Duration) (*v1.Follo
 func (b *Book) length(state *fsm.State) (time.Duration, error) {
 	age, proved := b.cfg.Age(state)
 	view := state.View()
-	length := min(longest(view), view.Settings().MaxStaleness-age)
+	length := min(maxLease(view), view.Settings().MaxStaleness-age)
 	if !proved || length <= 0 {
 		return 0, fmt.Errorf("%w: this node cannot give a lease; ask another node", fault.ErrStale)
 	}

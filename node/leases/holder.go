@@ -65,9 +65,9 @@ type lease struct {
 	time    time.Time
 }
 
-// longest returns the longest lease: half of max-staleness, so that a holder can renew in time. After a start, the
+// maxLease returns the longest lease: half of max-staleness, so that a holder can renew in time. After a start, the
 // node may not know that setting yet.
-func longest(v *fsm.View) time.Duration {
+func maxLease(v *fsm.View) time.Duration {
 	return cmp.Or(v.Settings().MaxStaleness, fsm.MaxStalenessLimit) / 2
 }
 

@@ -65,7 +65,7 @@ func (b *Book) demote(h *holder, now time.Duration) {
 	h.penalty = min(max(probation, 3*h.penalty), maxProbation)
 	h.standing, h.probationEnds = unproven, now+h.penalty
 	times := b.lapses[h.source]
-	if h.credential == "" || len(times) > 0 && now-times[len(times)-1] < withDrift(longest(b.cfg.State().View())) {
+	if h.credential == "" || len(times) > 0 && now-times[len(times)-1] < withDrift(maxLease(b.cfg.State().View())) {
 		return
 	}
 	maps.DeleteFunc(b.lapses, func(_ source, at []time.Duration) bool { return now-at[len(at)-1] >= lapseWindow })

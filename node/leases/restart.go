@@ -15,7 +15,7 @@ func (b *Book) mark() error {
 		return nil
 	}
 	if err := b.cfg.Stable.SetUint64(markKey, 1); err != nil {
-		return fmt.Errorf("note that there are leases: %w", err)
+		return fmt.Errorf("record on disk that leases are in use: %w", err)
 	}
 	b.marked.Store(true)
 	return nil
@@ -34,7 +34,7 @@ func (b *Book) LimitEarlierRun(left time.Duration) {
 
 // inheritedFor returns how much longer leases of the node's previous run may be in use. The lock is held.
 func (b *Book) inheritedFor(now time.Duration) time.Duration {
-	until := min(b.inheritedUntil, b.started+withDrift(longest(b.cfg.State().View())))
+	until := min(b.inheritedUntil, b.started+withDrift(maxLease(b.cfg.State().View())))
 	if left := until - now; b.inherited && left >= 0 {
 		return left + time.Microsecond
 	}
@@ -57,7 +57,7 @@ func (b *Book) Drain(ctx context.Context) {
 			return
 		case left == 0:
 			if err := b.cfg.Stable.SetUint64(markKey, 0); err != nil {
-				b.cfg.Logger.Warn("revocations can take some seconds after the next start of this node", "error", err)
+				b.cfg.Logger.Warn("the end of all leases could not be recorded, so revocations may take a few seconds after this node's next start", "error", err)
 			}
 			return
 		}

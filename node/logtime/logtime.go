@@ -1,4 +1,4 @@
-// Package logtime sets the log's time right. That time dates all tokens and only moves forward. If the clocks of a majority of the
+// Package logtime corrects the log's time. That time dates all tokens and only moves forward. If the clocks of a majority of the
 // voters run ahead for a moment, it stays ahead of them: no token is issued then, and no key is rotated.
 //
 // If the log is ahead by less than a minute, the clocks catch up with it. Else the leader sets it back, but only if the clocks are
@@ -25,10 +25,10 @@ import (
 )
 
 const (
-	// caughtUp is how far the log may be ahead for the clocks to catch up with it.
-	caughtUp = time.Minute
-	// steady is how long the clocks must have agreed without a jump before the leader sets the log's time back by itself.
-	steady = time.Minute
+	// maxCatchUp is how far ahead the log may be without being set back: the cluster waits for the clocks to catch up.
+	maxCatchUp = time.Minute
+	// minSteady is how long the clocks must have agreed without a jump before the leader sets the log's time back by itself.
+	minSteady = time.Minute
 	// interval is the time between two checks.
 	interval = time.Second
 	// timeout limits one commit.
@@ -70,10 +70,10 @@ func (l *LogTime) Now() (time.Time, error) {
 	}
 	err := fmt.Errorf("%w: the log's time is %v ahead of the voters' clocks", fault.ErrTimeUnknown, ahead.Round(time.Second))
 	switch {
-	case ahead <= caughtUp:
+	case ahead <= maxCatchUp:
 		return time.Time{}, fmt.Errorf("%w: try again in %v", err, seconds(ahead-fsm.MaxAhead))
 	case l.cfg.Clock.Confirmed():
-		return time.Time{}, fmt.Errorf("%w, and will be set back: try again in %v", err, seconds(steady-l.cfg.Clock.Steady()))
+		return time.Time{}, fmt.Errorf("%w, and will be set back: try again in %v", err, seconds(minSteady-l.cfg.Clock.Steady()))
 	}
 	return time.Time{}, fmt.Errorf(`%w. If the clocks are right now, run "keyquorum set-time": users who logged in after %s have to log in again. `+
 		"If the clocks are wrong, correct them", err, now.UTC().Format(time.DateTime))
@@ -120,16 +120,16 @@ func (l *LogTime) Ahead() time.Duration {
 // Run sets the log's time right until ctx ends, when this node no longer leads. All that it needs to know is in the state, so the
 // next leader goes on where this one stops.
 func (l *LogTime) Run(ctx context.Context) error {
-	told := false
+	logged := false
 	for range pace.NowAndEvery(ctx, interval) {
 		if err := l.correct(ctx); err != nil && ctx.Err() == nil {
-			l.cfg.Logger.Warn("the log's time could not be set right, will retry", "error", err)
+			l.cfg.Logger.Warn("the log's time could not be corrected, will retry", "error", err)
 		}
 		advice := l.Advice()
-		if advice != "" && !told {
+		if advice != "" && !logged {
 			l.cfg.Logger.Error("no token is issued", "reason", advice)
 		}
-		told = advice != ""
+		logged = advice != ""
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (l *LogTime) Run(ctx context.Context) error {
 func (l *LogTime) correct(ctx context.Context) error {
 	switch {
 	case !l.cfg.View().EndAfter().IsZero(): // first, as the state refuses another SetTime until then
-	case l.Ahead() > caughtUp && l.cfg.Clock.Confirmed() && l.cfg.Clock.Steady() >= steady:
+	case l.Ahead() > maxCatchUp && l.cfg.Clock.Confirmed() && l.cfg.Clock.Steady() >= minSteady:
 		if _, err := l.set(ctx, l.cfg.Origin); err != nil {
 			return err
 		}
@@ -154,7 +154,7 @@ func (l *LogTime) SetTime(ctx context.Context, req *v1.SetTimeRequest) (*v1.SetT
 		if _, known := l.cfg.Clock.Now(); !known {
 			return nil, fault.ErrTimeUnknown
 		}
-		if l.Ahead() <= caughtUp {
+		if l.Ahead() <= maxCatchUp {
 			return nil, fault.Invalid("", "the log's time is not ahead of the clocks by more than a minute, so nothing was done")
 		}
 		op, err := l.set(ctx, rpc.OriginOf(ctx))

@@ -13,29 +13,29 @@ import (
 	"github.com/keyquorum/keyquorum/node/peers"
 )
 
-// errNotCounted keeps a node not ready, so that an operator or a tool that replaces nodes one by one does not go on too early.
-var errNotCounted = errors.New("the cluster lacks a voter, and this node does not vote yet: do not stop another node before it does; " +
+// errVoterMissing keeps a node from being ready, so that a rolling replacement does not stop the next node too early.
+var errVoterMissing = errors.New("the cluster lacks a voter, and this node does not vote yet: do not stop another node before it does; " +
 	"\"keyquorum status\" shows what is missing")
 
-// Counted returns an error until the cluster has had the voters that it should, since this process was started.
+// Counted returns an error until AwaitVoters has seen the cluster with all its voters.
 func (s *Service) Counted() error {
 	if s.counted.Load() {
 		return nil
 	}
-	return errNotCounted
+	return errVoterMissing
 }
 
 // countInterval is the time between two checks whether the cluster has its voters.
 const countInterval = 100 * time.Millisecond
 
-// AwaitVoters waits until the cluster has the voters that it should, with this node as one of them or not needed as one. After that,
-// Counted stays nil: a standby that serves goes on while another node joins. A node that voted before it was started has nothing to
-// wait for.
+// AwaitVoters waits until the cluster has all the voters that it should have, whether or not this node is one of them.
+// After that, Counted stays nil, so a standby stays ready while another node joins. A node that was already a voter when
+// it started does not wait.
 func (s *Service) AwaitVoters(ctx context.Context) error {
 	voted := slices.Contains(s.Raft.Voters(), s.Self.ID)
 	promoted := uint64(0)
 	for range pace.NowAndEvery(ctx, countInterval) {
-		if voted || s.Self.Replica || s.counts(ctx, &promoted) {
+		if voted || s.Self.Replica || s.hasEnoughVoters(ctx, &promoted) {
 			s.counted.Store(true)
 			break
 		}
@@ -43,27 +43,27 @@ func (s *Service) AwaitVoters(ctx context.Context) error {
 	return nil
 }
 
-// counts reports whether the cluster tolerates the loss of another node as well as its size allows. promoted is the end of this
+// hasEnoughVoters reports whether the cluster tolerates the loss of another node as well as its size allows. promoted is the end of this
 // node's log when it first saw that it votes; 0 while it does not.
-func (s *Service) counts(ctx context.Context, promoted *uint64) bool {
+func (s *Service) hasEnoughVoters(ctx context.Context, promoted *uint64) bool {
 	view := s.FSM.View()
 	if !view.Founded() || s.Fresh() != nil {
 		return false
 	}
 	if all := s.Raft.Voters(); !slices.Contains(all, s.Self.ID) {
 		*promoted = 0
-		voters, candidates := able(view, s.Raft.Servers(), s.alive)
-		// One that is away for a moment counts for the quorum all the same: with it away, no other may be taken.
+		voters, candidates := countAlive(view, s.Raft.Servers(), s.alive)
+		// A voter that is down still counts towards the quorum. While it is down, no other voter may stop.
 		return voters == len(all) && voters >= Target(voters, candidates, view.Settings().WantedVoters)
 	}
 	if *promoted == 0 {
 		*promoted = s.Raft.LastIndex()
 	}
-	return s.known(ctx, view, *promoted)
+	return s.promotionReplicated(ctx, view, *promoted)
 }
 
-// able counts the voters and the members that could become voters, of those that are alive.
-func able(view *fsm.View, servers []raft.Server, alive func(id string) bool) (voters, candidates int) {
+// countAlive counts the voters and the members that could become voters, of those that are alive.
+func countAlive(view *fsm.View, servers []raft.Server, alive func(id string) bool) (voters, candidates int) {
 	for _, s := range servers {
 		member, recorded := view.Member(string(s.ID))
 		switch {
@@ -84,10 +84,10 @@ func (s *Service) alive(id string) bool {
 	return ok || none || id == s.Self.ID
 }
 
-// known reports whether a majority has the entry that made this node a voter, even after the loss of any one voter; index is at or
-// after that entry. hashicorp/raft gives no vote to a node that does not vote in the configuration that the voter itself
-// has: if the leader is lost before the others have the new one, they elect nobody.
-func (s *Service) known(ctx context.Context, view *fsm.View, index uint64) bool {
+// promotionReplicated reports whether a majority has the entry that made this node a voter, even if any one voter is
+// lost. index is at or after that entry. A hashicorp/raft node votes only for voters in its own configuration, so if the
+// leader is lost before the others have the entry, they elect nobody.
+func (s *Service) promotionReplicated(ctx context.Context, view *fsm.View, index uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	voters := s.Raft.Voters()

@@ -37,7 +37,7 @@ func (s *Service) Init(ctx context.Context, req *v1.InitRequest) (*v1.InitRespon
 	if view := s.FSM.View(); view.Founded() {
 		return &v1.InitResponse{ClusterId: view.ClusterID(), AlreadyFounded: true}, nil
 	}
-	if err := s.Unfounded(); errors.Is(err, errUntold) && !s.halfFounded() {
+	if err := s.Unfounded(); errors.Is(err, errAwaitingPeers) && !s.halfFounded() {
 		return nil, err
 	}
 	settings, err := s.foundingSettings(req.GetSettings())
@@ -46,7 +46,7 @@ func (s *Service) Init(ctx context.Context, req *v1.InitRequest) (*v1.InitRespon
 	}
 	s.founding.Store(true)
 	defer s.founding.Store(false)
-	if err := s.alone(ctx); err != nil {
+	if err := s.checkNoOtherCluster(ctx); err != nil {
 		return nil, err
 	}
 	if err := s.checkDistance(ctx, settings); err != nil {
@@ -66,7 +66,7 @@ func (s *Service) foundingSettings(asked *v1.Settings) (fsm.Settings, error) {
 	defaults := fsm.DefaultSettings()
 	least := s.Timing.MinStaleness()
 	if least > fsm.MaxStalenessLimit {
-		return defaults, fault.Invalid("settings.maxStaleness", fmt.Sprintf("would have to be %v, %d times this node's heartbeat, and can be %v at most: "+
+		return defaults, fault.Invalid("settings.maxStaleness", fmt.Sprintf("would have to be %v (%d times this node's heartbeat), but the limit is %v: "+
 			"found the cluster at a node with a shorter heartbeat", least, timing.Heartbeats, fsm.MaxStalenessLimit))
 	}
 	defaults.MaxStaleness = max(defaults.MaxStaleness, least)
@@ -86,14 +86,14 @@ func (s *Service) halfFounded() bool {
 	return !s.FSM.View().Founded() && len(servers) == 1 && string(servers[0].ID) == s.Self.ID
 }
 
-// errHalfFounded is for a node that an operator has to decide about.
+// errHalfFounded is for a node whose founding was interrupted. Only an operator can decide whether to finish it.
 var errHalfFounded = fmt.Errorf("%w: %w: founding a cluster was interrupted here: run \"keyquorum init\" again, "+
 	"or empty this node's data directory to let it join another cluster",
 	ErrNeedsOperator, fault.ErrNotFounded)
 
-// alone waits until no node that discovery sees is in a cluster or founding one. If two are founding, the one with the lower id
+// checkNoOtherCluster waits until no node that discovery sees is in a cluster or founding one. If two are founding, the one with the lower id
 // goes on.
-func (s *Service) alone(ctx context.Context) error {
+func (s *Service) checkNoOtherCluster(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	for {
@@ -210,11 +210,11 @@ func (s *Service) found(ctx context.Context, settings fsm.Settings) (*v1.InitRes
 	return &v1.InitResponse{ClusterId: id}, nil
 }
 
-// checkDistance refuses to found a cluster with settings for near voters if the nodes that are there now are far from each other:
-// max-staleness never changes, and the timing that far voters need does not go with a short one.
+// checkDistance refuses to found a cluster with a short max-staleness if its nodes are far apart. They will need the
+// timing wan, which requires a longer one, and max-staleness cannot be changed later.
 func (s *Service) checkDistance(ctx context.Context, settings fsm.Settings) error {
 	if settings.MaxStaleness >= timing.WAN().MinStaleness() {
-		return nil // any timing goes with it, also later
+		return nil // it is long enough for any timing
 	}
 	voters, trips := s.measurePeers(ctx)
 	trip, measured := timing.TripToMajority(s.Self.ID, voters, trips)
@@ -222,7 +222,8 @@ func (s *Service) checkDistance(ctx context.Context, settings fsm.Settings) erro
 		return nil
 	}
 	return fault.Invalid("settings.maxStaleness", fmt.Sprintf(
-		"would be %v for good, which is for nodes within %v of each other, and a majority is %v away: restart all nodes with timing set to wan, then found the cluster",
+		"would be fixed at %v, which suits round trips of up to %v, but reaching a majority of the nodes takes %v: "+
+			"restart all nodes with timing set to wan, then found the cluster",
 		settings.MaxStaleness, timing.LAN().MaxTrip(), trip.Round(time.Millisecond)))
 }
 

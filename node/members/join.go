@@ -54,7 +54,7 @@ func (j *Joiner) Run(ctx context.Context) error {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for {
-		if err := j.look(ctx); err != nil && ctx.Err() == nil {
+		if err := j.joinIfNeeded(ctx); err != nil && ctx.Err() == nil {
 			return err
 		}
 		select {
@@ -66,7 +66,7 @@ func (j *Joiner) Run(ctx context.Context) error {
 	}
 }
 
-func (j *Joiner) look(ctx context.Context) error {
+func (j *Joiner) joinIfNeeded(ctx context.Context) error {
 	record, ok := j.cfg.View().Member(j.cfg.Self.ID)
 	record.Format = j.cfg.Self.Format // the record has the cluster's format
 	if ok && record == j.cfg.Self && j.cfg.Led() {
@@ -83,14 +83,14 @@ func (j *Joiner) look(ctx context.Context) error {
 		case errors.Is(err, fault.ErrRemoved), errors.Is(err, fault.ErrDuplicate), errors.Is(err, fault.ErrKeyring):
 			return err
 		default:
-			j.complain(address, err)
+			j.logRefusal(address, err)
 		}
 	}
 	return nil
 }
 
-// complain logs why the node is not admitted. It logs what an operator has to fix as a warning, once.
-func (j *Joiner) complain(address string, err error) {
+// logRefusal logs why the node is not admitted. It logs what an operator has to fix as a warning, once.
+func (j *Joiner) logRefusal(address string, err error) {
 	if !errors.Is(err, ErrNeedsOperator) || err.Error() == j.logged {
 		j.cfg.Logger.Debug("not admitted", "by", address, "error", err)
 		return

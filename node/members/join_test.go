@@ -1,7 +1,6 @@
 package members
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // asked is a joining node whose questions the test answers.
@@ -23,7 +23,7 @@ type asked struct {
 	answers    map[string]error
 	view       *fsm.View
 	led        bool
-	log        bytes.Buffer
+	log        testkit.Log
 	by         []string // the nodes that were asked, in order
 }
 
@@ -126,7 +126,7 @@ func TestANonVoterIsReadyAfterItHasKeptUpForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatch(2*time.Second, time.Minute)
 		step := func(keepsUp bool) bool {
-			note(w.since, "n", keepsUp)
+			trackSince(w.since, "n", keepsUp)
 			ready := w.ready("n")
 			time.Sleep(time.Second)
 			return ready

@@ -109,7 +109,7 @@ func (m *Manager) Admit(ctx context.Context, member fsm.Member, process []byte) 
 	switch {
 	case view.Removed(member.ID):
 		return fault.ErrRemoved
-	case known && current.RPCAddress != member.RPCAddress && m.duplicate(ctx, current, process):
+	case known && current.RPCAddress != member.RPCAddress && m.isDuplicate(ctx, current, process):
 		return fault.ErrDuplicate
 	case member.Format < view.Format():
 		return fault.Invalid("member.format", fmt.Sprintf(
@@ -126,21 +126,21 @@ func (m *Manager) Admit(ctx context.Context, member fsm.Member, process []byte) 
 	if err := m.record(ctx, member); err != nil {
 		return err
 	}
-	return m.place(ctx, member)
+	return m.addToRaft(ctx, member)
 }
 
-// duplicate reports whether another process answers as the member, at the address in its record.
-func (m *Manager) duplicate(ctx context.Context, member fsm.Member, process []byte) bool {
+// isDuplicate reports whether another process answers as the member, at the address in its record.
+func (m *Manager) isDuplicate(ctx context.Context, member fsm.Member, process []byte) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	other, err := m.cfg.Status(ctx, member.RPCAddress)
 	return err == nil && other.GetNodeId() == member.ID && !bytes.Equal(other.GetProcess(), process)
 }
 
-// place adds a member to Raft's configuration, as a non-voter. It never changes one that is there: the record has the member's
+// addToRaft adds a member to Raft's configuration, as a non-voter. It never changes one that is there: the record has the member's
 // current address, and changing an address in the configuration is a data race in hashicorp/raft 1.8.0 (updateLastAppended reads
 // the peer without its lock).
-func (m *Manager) place(ctx context.Context, member fsm.Member) error {
+func (m *Manager) addToRaft(ctx context.Context, member fsm.Member) error {
 	servers, err := m.servers()
 	if err != nil {
 		return err
@@ -262,8 +262,8 @@ func (m *Manager) checkQuorumWithout(ctx context.Context, servers []raft.Server,
 	}
 	absent := m.absent(ctx, left)
 	if present, need := len(left)-len(absent), len(left)/2+1; present < need {
-		return fmt.Errorf("%w: %d of the %d voters left answer and have caught up, and %d are needed: first wait until %s has caught up or bring it back, "+
-			"or remove those that are lost", fault.ErrQuorumAtRisk, present, len(left), need, strings.Join(absent, ", "))
+		return fmt.Errorf("%w: only %d of the %d remaining voters respond and have caught up, but %d are needed: "+
+			"first bring back %s or let it catch up, or remove the voters that are lost", fault.ErrQuorumAtRisk, present, len(left), need, strings.Join(absent, ", "))
 	}
 	return nil
 }
@@ -279,7 +279,7 @@ func (m *Manager) absent(ctx context.Context, servers []raft.Server) (names []st
 		}
 		member, _ := m.cfg.View().Member(string(s.ID))
 		applied, err := m.applied(ctx, member)
-		return applied+lag >= commit, err
+		return applied+maxLag >= commit, err
 	})
 	for _, s := range servers {
 		if !caughtUp[s] {
@@ -329,7 +329,7 @@ func (m *Manager) step(ctx context.Context, watch *watch) error {
 	if err != nil {
 		return err
 	}
-	m.look(ctx, watch, servers)
+	m.pollMembers(ctx, watch, servers)
 	if err := m.lockMembers(ctx); err != nil {
 		return err
 	}
@@ -354,7 +354,7 @@ func (m *Manager) carryOut(ctx context.Context, plan Plan) error {
 		return m.await(ctx, m.cfg.Raft.DemoteVoter(plan.Demote, 0, changeTimeout))
 	case plan.Place.ID != "":
 		m.cfg.Logger.Info("admission of a member is finished", "member", plan.Place.ID)
-		return m.place(ctx, plan.Place)
+		return m.addToRaft(ctx, plan.Place)
 	case plan.Evict != "":
 		m.cfg.Logger.Info("removal of a member is finished", "member", plan.Evict)
 		return m.evict(ctx, plan.Evict, m.cfg.Origin)

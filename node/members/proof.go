@@ -63,7 +63,7 @@ func (c *challenges) authenticated(until []byte) []byte {
 // check returns an error if this process did not make the challenge, or it has expired.
 func (c *challenges) check(challenge []byte) error {
 	if len(challenge) != challengeLen || !hmac.Equal(challenge, c.authenticated(append([]byte(nil), challenge[:8]...))) {
-		return fmt.Errorf("%w: this process did not give it: ask for one", fault.ErrChallenge)
+		return fmt.Errorf("%w: it was not issued by this process: request a new one", fault.ErrChallenge)
 	}
 	if until := time.Duration(binary.BigEndian.Uint64(challenge[:8])); c.mono() > until {
 		return fmt.Errorf("%w: it is older than %s: ask for another", fault.ErrChallenge, challengeLife)

@@ -13,7 +13,7 @@ import (
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 )
 
-// KeepMember keeps this node a member until ctx ends. A node that was removed goes on running, to say so.
+// KeepMember keeps this node a member until ctx ends. A removed node keeps running, so that its status can report the removal.
 func (s *Service) KeepMember(ctx context.Context) error {
 	joiner := NewJoiner(JoinerConfig{
 		Self: s.Self, View: s.FSM.View, Led: func() bool { return s.Raft.LeaderID() != "" }, Candidates: s.candidates,
@@ -69,16 +69,16 @@ func (s *Service) joinAt(ctx context.Context, address string) error {
 	})
 	switch {
 	case err == nil:
-		return s.admitted(address, res, nonce)
+		return s.checkJoinResponse(address, res, nonce)
 	case connect.IsWireError(err) && connect.CodeOf(err) == connect.CodeInvalidArgument:
 		return fmt.Errorf("%w: the node at %s does not admit this one: %w", ErrNeedsOperator, address, err)
 	}
 	return err
 }
 
-// admitted checks the proof in the answer: a node that does not hold the cluster's keyring cannot tell this one that it was
+// checkJoinResponse checks the proof in the answer: a node that does not hold the cluster's keyring cannot tell this one that it was
 // admitted or removed. A member knows itself whether its keyring is the cluster's.
-func (s *Service) admitted(address string, res *peerv1.JoinResponse, nonce []byte) error {
+func (s *Service) checkJoinResponse(address string, res *peerv1.JoinResponse, nonce []byte) error {
 	purpose := proofAdmit
 	switch {
 	case res.GetRemoved():

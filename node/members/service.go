@@ -27,7 +27,7 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// Discovery finds other nodes. It only proposes: what it says is never taken for membership.
+// Discovery finds other nodes. Its results are only hints: they never decide who is a member.
 type Discovery interface {
 	// Peers returns the request addresses of nodes that seem alive, this one left out.
 	Peers() []string
@@ -71,7 +71,7 @@ type ServiceConfig struct {
 	Leading func() bool
 	// Fresh returns why this node verifies nothing, and Unfit why it should not lead; nil if there is no reason.
 	Fresh, Unfit func() error
-	// Measure has the voters' clocks measured at once.
+	// Measure starts a measurement of the voters' clocks.
 	Measure func()
 	// Mono reads a clock that only runs forward.
 	Mono func() time.Duration
@@ -99,7 +99,7 @@ type Service struct {
 	founding atomic.Bool
 	// refused is why the last cluster that was asked did not admit this node; nil if none refused.
 	refused atomic.Pointer[error]
-	// counted is set once the cluster has had the voters that it should, since this process was started.
+	// counted is set by AwaitVoters.
 	counted atomic.Bool
 	// removed is set once the cluster has said that it removed this node.
 	removed atomic.Bool
@@ -127,10 +127,10 @@ func (s *Service) Run(ctx context.Context) error { return s.manager.Run(ctx) }
 func (s *Service) Removed() bool { return s.removed.Load() }
 
 var (
-	// errUntold is for a member that was restarted while too few others answer. It keeps an operator from founding a second
-	// cluster.
-	errUntold = fmt.Errorf("%w: this node was restarted, and too few of the other members have answered yet", fault.ErrNoLeader)
-	// errNoCluster says what may be missing.
+	// errAwaitingPeers is for a restarted member while too few others respond. ErrNotFounded would tempt an operator to
+	// found a second cluster.
+	errAwaitingPeers = fmt.Errorf("%w: this node was restarted, and too few of the other members have answered yet", fault.ErrNoLeader)
+	// errNoCluster is for a node that has never been in a cluster.
 	errNoCluster = fmt.Errorf("%w: run \"keyquorum init\" at one node, once, or check that this node can reach the others", fault.ErrNotFounded)
 )
 
@@ -146,12 +146,12 @@ func (s *Service) Unfounded() error {
 		}
 		return errNoCluster
 	}
-	return errUntold
+	return errAwaitingPeers
 }
 
 // AwaitedVoters returns the number of the cluster's voters while this node was restarted and too few of them answer; else 0.
 func (s *Service) AwaitedVoters() int {
-	if errors.Is(s.Unfounded(), errUntold) {
+	if errors.Is(s.Unfounded(), errAwaitingPeers) {
 		return len(s.Raft.Voters())
 	}
 	return 0
@@ -195,7 +195,7 @@ func (s *Service) Messages(view *fsm.View) []*v1.Member {
 	for _, m := range view.Members() {
 		messages = append(messages, Message(m, servers, leader))
 	}
-	voters, candidates := able(view, servers, func(string) bool { return true })
+	voters, candidates := countAlive(view, servers, func(string) bool { return true })
 	if voters < Target(voters, candidates, view.Settings().WantedVoters) {
 		for _, m := range messages {
 			m.Joining = m.GetRole() == v1.Member_NON_VOTER && !m.GetReplica()
@@ -264,7 +264,7 @@ func (s *Service) transfer(ctx context.Context, req *v1.TransferLeadershipReques
 	if len(voters) < 2 {
 		return nil, fault.Invalid("node", "there is no other voter that could lead")
 	}
-	// A transfer is not in the log, so a command that changes nothing shows whether the caller may still ask for one.
+	// A transfer does not go through the log, which refuses revoked API tokens. So a tick checks the caller first.
 	if _, err := s.Propose(ctx, fsm.Command{Origin: rpc.OriginOf(ctx), Op: fsm.Tick{}}); err != nil {
 		return nil, err
 	}
@@ -318,7 +318,7 @@ func (s *Service) Join(ctx context.Context, req *peerv1.JoinRequest) (*peerv1.Jo
 	if err == nil && slices.Contains(s.FSM.View().Predecessors(), req.GetClusterId()) {
 		return s.refusePredecessor(req)
 	}
-	if err := cmp.Or(err, s.leads()); err != nil {
+	if err := cmp.Or(err, s.checkLeading()); err != nil {
 		return nil, err
 	}
 	view := s.FSM.View()
@@ -349,7 +349,7 @@ func (s *Service) Join(ctx context.Context, req *peerv1.JoinRequest) (*peerv1.Jo
 	return res, nil
 }
 
-func (s *Service) leads() error {
+func (s *Service) checkLeading() error {
 	if !s.Leading() {
 		return fault.ErrNotLeader
 	}

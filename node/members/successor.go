@@ -30,7 +30,7 @@ func (s *Service) Reserve(ctx context.Context) (release func(), err error) {
 		s.unlockCluster()
 	}
 	if err = s.checkEmpty(ctx); err == nil {
-		err = s.alone(ctx)
+		err = s.checkNoOtherCluster(ctx)
 	}
 	if err != nil {
 		release()
@@ -135,7 +135,7 @@ func (s *Service) askStranger(ctx context.Context, address string) (*supersededE
 	if id == "" || id == s.clusterID() {
 		return nil, err
 	}
-	if slices.Contains(s.FSM.View().Predecessors(), id) { // nodes of 69070c3 do not watch for a successor
+	if slices.Contains(s.FSM.View().Predecessors(), id) { // nodes of release 0.0.2 do not watch for a successor
 		s.predecessorWarning.Do(func() {
 			s.Logger.Warn("a node of the replaced cluster is running, and may accept revoked tokens: "+
 				"stop it, and move its data directory away", "address", address, "cluster", id)

@@ -31,7 +31,7 @@ func (s *Service) Upgrade(ctx context.Context, req *v1.UpgradeRequest) (*v1.Upgr
 // upgrade needs no lock against admissions. The state refuses the upgrade if it has a member that was not asked, and
 // after the upgrade it refuses a member with an older format.
 func (s *Service) upgrade(ctx context.Context, _ *v1.UpgradeRequest) (*v1.UpgradeResponse, error) {
-	if err := s.leads(); err != nil {
+	if err := s.checkLeading(); err != nil {
 		return nil, err
 	}
 	if err := s.Unfounded(); err != nil {

@@ -10,20 +10,20 @@ import (
 
 // watch remembers since when each non-voter has kept up, and since when each silent voter has been silent.
 type watch struct {
-	stable, long time.Duration
-	since        map[raft.ServerID]time.Time
-	lost         map[raft.ServerID]time.Time
+	stable, goneAfter time.Duration
+	since             map[raft.ServerID]time.Time
+	lost              map[raft.ServerID]time.Time
 	// absent is the number of voters that did not answer, or were behind, at the last check.
 	absent int
 }
 
-func newWatch(stable, long time.Duration) *watch {
-	return &watch{stable: stable, long: long, since: make(map[raft.ServerID]time.Time), lost: make(map[raft.ServerID]time.Time)}
+func newWatch(stable, goneAfter time.Duration) *watch {
+	return &watch{stable: stable, goneAfter: goneAfter, since: make(map[raft.ServerID]time.Time), lost: make(map[raft.ServerID]time.Time)}
 }
 
-// note sets the time of id if now is true and it has none, and deletes it if now is false.
-func note(times map[raft.ServerID]time.Time, id raft.ServerID, now bool) {
-	if !now {
+// trackSince records since when a condition holds for id, and deletes the record if it does not hold.
+func trackSince(times map[raft.ServerID]time.Time, id raft.ServerID, holds bool) {
+	if !holds {
 		delete(times, id)
 	} else if _, ok := times[id]; !ok {
 		times[id] = time.Now()
@@ -39,18 +39,19 @@ func (w *watch) ready(id raft.ServerID) bool {
 // gone reports whether a voter has been silent for so long that another should vote in its place.
 func (w *watch) gone(id raft.ServerID) bool {
 	since, ok := w.lost[id]
-	return ok && time.Since(since) >= w.long
+	return ok && time.Since(since) >= w.goneAfter
 }
 
-// lag is how far behind the leader a node may be and still count as caught up: what is committed while the request is on its way.
-const lag = 256
+// maxLag is how many entries a node may be behind the leader and still count as caught up. It allows for those that are
+// committed while the request is in flight.
+const maxLag = 256
 
-// look asks all voters whether they answer, and all non-voters that could become one how far they are, at the same time.
-func (m *Manager) look(ctx context.Context, w *watch, servers []raft.Server) {
+// pollMembers asks all voters whether they answer, and all non-voters that could become one how far they are, at the same time.
+func (m *Manager) pollMembers(ctx context.Context, w *watch, servers []raft.Server) {
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
 	view, commit := m.cfg.View(), m.cfg.Raft.CommitIndex()
-	// Not peers.All: note records the time of each answer, which must not depend on the slowest member.
+	// Not peers.All: trackSince records the time of each answer, which must not depend on the slowest member.
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	w.absent = 0
@@ -64,9 +65,9 @@ func (m *Manager) look(ctx context.Context, w *watch, servers []raft.Server) {
 			applied, err := m.applied(ctx, member)
 			mu.Lock()
 			defer mu.Unlock()
-			keepsUp := err == nil && applied+lag >= commit
-			note(w.since, server.ID, !voter && keepsUp)
-			note(w.lost, server.ID, voter && err != nil)
+			keepsUp := err == nil && applied+maxLag >= commit
+			trackSince(w.since, server.ID, !voter && keepsUp)
+			trackSince(w.lost, server.ID, voter && err != nil)
 			if voter && !keepsUp {
 				w.absent++
 			}

@@ -28,22 +28,22 @@ const (
 	// StableFor is how long this node must have led, and how long the other voter must have been reliable, before the
 	// leadership is transferred to the preferred region.
 	StableFor = 10 * time.Second
-	// longest is the longest time between two transfers to the same voter. Each waits twice as long as the one before. After a
+	// maxPause is the longest time between two transfers to the same voter. Each waits twice as long as the one before. After a
 	// transfer that has lasted for twice this time, the wait starts again from the beginning.
-	longest = 10 * time.Minute
+	maxPause = 10 * time.Minute
 	// interval is the time between two checks.
 	interval = 500 * time.Millisecond
 	// requestTimeout is how long a voter may take to answer.
 	requestTimeout = time.Second
-	// settling is how long a new leader leads before it can be found unfit. While there was no leader, it received no requests,
+	// newLeaderGrace is how long a new leader leads before it can be found unfit. While there was no leader, it received no requests,
 	// so it cannot know yet who can reach it.
-	settling = 3 * time.Second
-	// noticed is how long a leader must have been unfit before it transfers its leadership. Nodes find out within a second of each
+	newLeaderGrace = 3 * time.Second
+	// yieldAfter is how long a leader must have been unfit before it transfers its leadership. Nodes find out within a second of each
 	// other that they are unfit, and one that does not know it yet would accept the leadership.
-	noticed = 1500 * time.Millisecond
-	// longestUnfit is the longest time between two transfers by a leader that is not fit. Each waits twice as long as the one
+	yieldAfter = 1500 * time.Millisecond
+	// maxUnfitPause is the longest time between two transfers by a leader that is not fit. Each waits twice as long as the one
 	// before, since each stops writes for a moment.
-	longestUnfit = 30 * time.Second
+	maxUnfitPause = 30 * time.Second
 )
 
 // Config configures a Placement. All fields are required.
@@ -111,13 +111,13 @@ func (p *Placement) Run(ctx context.Context) error {
 			began = time.Now()
 			clear(since)
 		case reason != nil:
-			if time.Since(began) >= settling && time.Since(fit) >= noticed {
+			if time.Since(began) >= newLeaderGrace && time.Since(fit) >= yieldAfter {
 				p.yield(ctx, reason)
 			}
 		default:
-			p.look(ctx, since)
+			p.probePreferred(ctx, since)
 			if time.Since(began) >= StableFor {
-				p.place(ctx, since)
+				p.moveToPreferred(ctx, since)
 			}
 		}
 	}
@@ -136,14 +136,14 @@ func (p *Placement) yield(ctx context.Context, reason error) {
 	case p.unfit.pause == 0:
 		p.cfg.Logger.Warn("this node should not lead, but continues, because no other voter accepts leadership", "reason", reason, "error", err)
 	}
-	p.unfit = attempt{at: time.Now(), pause: min(max(2*p.unfit.pause, interval), longestUnfit)}
+	p.unfit = attempt{at: time.Now(), pause: min(max(2*p.unfit.pause, interval), maxUnfitPause)}
 }
 
-// look records since when each preferred voter has been reliable.
-func (p *Placement) look(ctx context.Context, since map[string]time.Time) {
+// probePreferred records since when each preferred voter has been reliable.
+func (p *Placement) probePreferred(ctx context.Context, since map[string]time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	answers := peers.All(ctx, p.wanted(), func(ctx context.Context, m fsm.Member) (bool, error) { return p.cfg.Fit(ctx, m), nil })
+	answers := peers.All(ctx, p.preferredVoters(), func(ctx context.Context, m fsm.Member) (bool, error) { return p.cfg.Fit(ctx, m), nil })
 	before := maps.Clone(since)
 	clear(since)
 	for m, fit := range answers {
@@ -153,8 +153,8 @@ func (p *Placement) look(ctx context.Context, since map[string]time.Time) {
 	}
 }
 
-// wanted returns the voters that should lead instead of this node; none if this node is in the preferred region.
-func (p *Placement) wanted() []fsm.Member {
+// preferredVoters returns the voters that should lead instead of this node; none if this node is in the preferred region.
+func (p *Placement) preferredVoters() []fsm.Member {
 	view := p.cfg.View()
 	region := view.Settings().LeaderRegion
 	self, _ := view.Member(p.cfg.Self)
@@ -171,12 +171,12 @@ func (p *Placement) wanted() []fsm.Member {
 	return wanted
 }
 
-// place transfers the leadership to a preferred voter that has been reliable for long enough, unless it is too early for
+// moveToPreferred transfers the leadership to a preferred voter that has been reliable for long enough, unless it is too early for
 // another transfer.
-func (p *Placement) place(ctx context.Context, since map[string]time.Time) {
-	for _, m := range p.wanted() {
-		well, ok := since[m.ID]
-		if !ok || time.Since(well) < StableFor || !p.due(m.ID) {
+func (p *Placement) moveToPreferred(ctx context.Context, since map[string]time.Time) {
+	for _, m := range p.preferredVoters() {
+		reliableSince, ok := since[m.ID]
+		if !ok || time.Since(reliableSince) < StableFor || !p.due(m.ID) {
 			continue
 		}
 		p.cfg.Logger.Info("leadership is handed over to the preferred region", "region", m.Region, "to", m.Name)
@@ -192,11 +192,11 @@ func (p *Placement) due(id string) bool {
 	last, tried := p.attempts[id]
 	ago := time.Since(last.at)
 	switch {
-	case !tried || ago >= 2*longest:
+	case !tried || ago >= 2*maxPause:
 		p.attempts[id] = attempt{at: time.Now(), pause: StableFor}
 		return true
 	case ago >= last.pause:
-		p.attempts[id] = attempt{at: time.Now(), pause: min(2*last.pause, longest)}
+		p.attempts[id] = attempt{at: time.Now(), pause: min(2*last.pause, maxPause)}
 		return true
 	}
 	return false

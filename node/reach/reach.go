@@ -27,13 +27,13 @@ import (
 const (
 	// Timeout is how long a member may be silent at a port. Two measurements in a row can fail within it.
 	Timeout = 2500 * time.Millisecond
-	// late is the silence after which a second port is named in the same log line: when a machine fails, its ports fall silent
+	// alsoSilentAfter is the silence after which a second port is named in the same log line: when a machine fails, its ports fall silent
 	// within a second of each other.
-	late = Timeout - time.Second
-	// lateGossip is the same for gossip, which takes longer to notice.
-	lateGossip = 30 * time.Second
-	// asleep is the time between two checks after which this node itself must have been paused.
-	asleep = 2 * time.Second
+	alsoSilentAfter = Timeout - time.Second
+	// gossipSilentAfter is the same for gossip, which takes longer to notice.
+	gossipSilentAfter = 30 * time.Second
+	// pausedAfter is the time between two checks after which this node itself must have been paused.
+	pausedAfter = 2 * time.Second
 	// interval is the time between two checks.
 	interval = 500 * time.Millisecond
 )
@@ -121,7 +121,7 @@ func (r *Reach) note(w way, id string, err error) {
 // a node that does not vote.
 func (r *Reach) CheckInbound() error {
 	if n, of, ok := r.majority(heard); !ok {
-		return fmt.Errorf("only %d of the %d voters, this node included, can ask this node at %s: check the port, the firewall and the certificate",
+		return fmt.Errorf("only %d of the %d voters, this node included, can reach this node at %s: check the port, the firewall and the certificate",
 			n, of, r.cfg.Address)
 	}
 	return nil
@@ -131,7 +131,7 @@ func (r *Reach) CheckInbound() error {
 // It is nil for a node that does not vote.
 func (r *Reach) CheckOutbound() error {
 	if n, of, ok := r.majority(requests); !ok {
-		return fmt.Errorf("this node can ask only %d of the %d voters, itself included, at their request ports: check the firewall and its certificate",
+		return fmt.Errorf("this node can reach only %d of the %d voters, itself included, at their request ports: check the firewall and its certificate",
 			n, of)
 	}
 	return nil
@@ -186,22 +186,22 @@ func (r *Reach) Look() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.votes = len(voters) < len(all)
-	if gap := now - r.looked; r.looked != 0 && gap > asleep {
-		r.skip(gap)
+	if gap := now - r.looked; r.looked != 0 && gap > pausedAfter {
+		r.skipPause(gap)
 	}
 	r.looked = now
 	if !r.votes {
 		clear(r.ways[heard]) // only voters are asked, so the silence counts from a promotion
 	}
-	r.follow(heard, voters, now)
-	r.follow(requests, voters, now)
-	r.follow(raft, followers, now)
-	r.listen(alive, now)
+	r.track(heard, voters, now)
+	r.track(requests, voters, now)
+	r.track(raft, followers, now)
+	r.noteGossip(alive, now)
 	r.report(names, now)
 }
 
-// skip leaves out a time in which this node was paused and could hear nobody.
-func (r *Reach) skip(gap time.Duration) {
+// skipPause leaves out a time in which this node was paused and could hear nobody.
+func (r *Reach) skipPause(gap time.Duration) {
 	for _, contacts := range r.ways {
 		for id, c := range contacts {
 			c.at += gap
@@ -210,8 +210,8 @@ func (r *Reach) skip(gap time.Duration) {
 	}
 }
 
-// follow sets the members that are expected in one way. The silence of a new one counts from now on.
-func (r *Reach) follow(w way, ids []string, now time.Duration) {
+// track sets the members that are expected in one way. The silence of a new one counts from now on.
+func (r *Reach) track(w way, ids []string, now time.Duration) {
 	contacts := r.ways[w]
 	maps.DeleteFunc(contacts, func(id string, _ contact) bool { return !slices.Contains(ids, id) })
 	for _, id := range ids {
@@ -221,12 +221,12 @@ func (r *Reach) follow(w way, ids []string, now time.Duration) {
 	}
 }
 
-// listen notes which members gossip sees alive. A member that is silent elsewhere is not reported again for its gossip.
-func (r *Reach) listen(alive map[string]bool, now time.Duration) {
+// noteGossip notes which members gossip sees alive. A member that is silent elsewhere is not reported again for its gossip.
+func (r *Reach) noteGossip(alive map[string]bool, now time.Duration) {
 	for id, yes := range alive {
-		_, told := r.silent[id]
+		_, logged := r.silent[id]
 		_, known := r.ways[gossip][id]
-		if yes || known && told && !slices.Contains(r.silent[id].ports, gossip) {
+		if yes || known && logged && !slices.Contains(r.silent[id].ports, gossip) {
 			r.ways[gossip][id] = contact{at: now}
 		}
 	}
@@ -246,15 +246,15 @@ var errSilent = errors.New("nothing was heard")
 // report logs who has stopped answering, and who answers again.
 func (r *Reach) report(names map[string]string, now time.Duration) {
 	for id, name := range names {
-		before, told := r.silent[id]
+		before, logged := r.silent[id]
 		s := r.silence(id, now)
 		switch {
-		case !told && len(s.ports) > 0 && now-s.since > Timeout:
+		case !logged && len(s.ports) > 0 && now-s.since > Timeout:
 			r.silent[id] = s
 			r.cfg.Logger.Warn("a member does not answer", "member", name, "ports", s.names(), "error", cmp.Or(s.err, errSilent))
-		case told && len(s.ports) == 0:
+		case logged && len(s.ports) == 0:
 			delete(r.silent, id)
-			if r.follows(id, before.ports) {
+			if r.stillContacts(id, before.ports) {
 				r.cfg.Logger.Info("a member answers again", "member", name, "after", (now - before.since).Round(time.Second))
 			}
 		}
@@ -267,7 +267,7 @@ func (r *Reach) silence(id string, now time.Duration) silence {
 	s := silence{since: now}
 	for _, w := range []way{requests, raft, gossip} {
 		c, known := r.ways[w][id]
-		if !known || now-c.at < late || w == gossip && now-c.at < lateGossip {
+		if !known || now-c.at < alsoSilentAfter || w == gossip && now-c.at < gossipSilentAfter {
 			continue
 		}
 		s.ports, s.since = append(s.ports, w), min(s.since, c.at)
@@ -278,9 +278,9 @@ func (r *Reach) silence(id string, now time.Duration) silence {
 	return s
 }
 
-// follows reports whether this node still sends requests to all of these ports of a member. A node that no longer leads sends no
+// stillContacts reports whether this node still sends requests to all of these ports of a member. A node that no longer leads sends no
 // Raft messages, and does not know whether they would be answered.
-func (r *Reach) follows(id string, ports []way) bool {
+func (r *Reach) stillContacts(id string, ports []way) bool {
 	return !slices.ContainsFunc(ports, func(w way) bool { _, known := r.ways[w][id]; return !known })
 }
 

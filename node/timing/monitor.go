@@ -17,7 +17,7 @@ const (
 	repeatInterval = time.Hour
 )
 
-// Monitor logs a timing that does not go with the distance between the voters, or with the cluster's max-staleness. All fields are
+// Monitor logs a timing that does not suit the distance between the voters, or the cluster's max-staleness. All fields are
 // required.
 type Monitor struct {
 	Timing Timing
@@ -35,10 +35,10 @@ type problem string
 
 const (
 	tooShort problem = "timing is lan, but a majority of the voters is too far away for that: set timing to wan"
-	tooLong  problem = "timing is wan, but a majority of the voters is near: lan would notice sooner that the leader is lost"
-	// outlasts is a timing with which the loss of a leader can last longer than max-staleness.
-	outlasts problem = "timing is wan, in a cluster that was founded with a max-staleness for lan: losing the leader can interrupt verifications here; " +
-		"if the voters are near, set timing to lan; otherwise found a new cluster with a longer one"
+	tooLong  problem = "timing is wan, but a majority of the voters is near: with lan, a lost leader is noticed sooner"
+	// stalenessTooShort is a timing with which the loss of a leader can last longer than max-staleness.
+	stalenessTooShort problem = "timing is wan, but the cluster's max-staleness is too short for that: losing the leader can interrupt verifications here; " +
+		"if the voters are near, set timing to lan; otherwise found a new cluster with a longer max-staleness"
 )
 
 // Run checks until ctx ends, and returns nil.
@@ -74,7 +74,7 @@ func (m *Monitor) problems() (found []problem) {
 		}
 	}
 	if m.Timing.MinStaleness() > view.Settings().MaxStaleness {
-		found = append(found, outlasts)
+		found = append(found, stalenessTooShort)
 	}
 	return found
 }
@@ -96,7 +96,7 @@ func (m *Monitor) log(ctx context.Context, p problem) {
 	switch p {
 	case tooLong:
 		level = slog.LevelInfo
-	case outlasts:
+	case stalenessTooShort:
 		attrs = append(attrs, slog.Duration("max_staleness", m.View().Settings().MaxStaleness), slog.Duration("at_least", m.Timing.MinStaleness()))
 	case tooShort:
 	}

@@ -294,7 +294,7 @@ func TestATimingForFarVotersThatAreNearIsTold(t *testing.T) {
 		}
 		spread(c, 4*time.Millisecond)
 		time.Sleep(30 * time.Second)
-		if n := log.count("level=INFO", "timing is wan", "lan would notice sooner"); n != 3 {
+		if n := log.count("level=INFO", "timing is wan", "a lost leader is noticed sooner"); n != 3 {
 			t.Errorf("%d hints, want one of each voter:\n%s", n, log.text.String())
 		}
 	})

@@ -13,14 +13,14 @@ import (
 // The reasons for Config.Halt.
 var (
 	errOvertaken = errors.New("a snapshot replaces this node's log, which is only possible at a start: restart it")
-	errLost      = fmt.Errorf("%w: the leader has other log entries where this node had applied some. Restart this node: it then takes the leader's. %s",
-		fault.ErrDiverged, lost)
-	errSnapshotLost = fmt.Errorf("%w: the leader has other log entries where this node's snapshot has some. Empty its data directory, "+
-		"and let it join as a new member. %s", fault.ErrDiverged, lost)
+	errLost      = fmt.Errorf("%w: the leader's log differs from entries that this node has applied. Restart this node: it then takes the leader's. %s",
+		fault.ErrDiverged, lostWrites)
+	errSnapshotLost = fmt.Errorf("%w: the leader's log differs from entries in this node's snapshot. Empty its data directory, "+
+		"and let it join as a new member. %s", fault.ErrDiverged, lostWrites)
 )
 
-const lost = "The cluster has lost writes that it had acknowledged, revocations perhaps, as it does when an old copy of a data directory " +
-	"is put back: make the last ones again"
+const lostWrites = "The cluster has lost writes that it had acknowledged, possibly including revocations. This happens when an old " +
+	"copy of a data directory is restored. Repeat the most recent writes"
 
 // state is what appends are checked against.
 type state struct {
@@ -63,7 +63,7 @@ func (t *Transport) append(rpc raft.RPC, req *raft.AppendEntriesRequest) raft.RP
 		return resp
 	}
 	if req.PrevLogEntry < index {
-		req = behind(req, index, term)
+		req = entriesAfter(req, index, term)
 		if len(req.Entries) == 0 {
 			return raft.RPCResponse{Response: accepted(resp)}
 		}
@@ -140,8 +140,8 @@ func refused(req *raft.AppendEntriesRequest, resp raft.RPCResponse) bool {
 	return ok && resp.Error == nil && !answer.Success && answer.Term == req.Term && req.PrevLogEntry > 0
 }
 
-// behind returns req without the entries up to index, which is of term.
-func behind(req *raft.AppendEntriesRequest, index, term uint64) *raft.AppendEntriesRequest {
+// entriesAfter returns req without the entries up to index, which is of term.
+func entriesAfter(req *raft.AppendEntriesRequest, index, term uint64) *raft.AppendEntriesRequest {
 	rest := *req
 	rest.PrevLogEntry, rest.PrevLogTerm = index, term
 	rest.Entries = req.Entries[min(index-req.PrevLogEntry, uint64(len(req.Entries))):]

@@ -11,7 +11,7 @@ import (
 var (
 	errInstalling   = errors.New("a snapshot of another node is being installed")
 	errOwnOvertaken = errors.New("a newer snapshot of another node replaced the one that was being taken")
-	errOwnCloses    = errors.New("this node is finishing a snapshot of its own: send the snapshot again")
+	errFinishingOwn = errors.New("this node is finishing a snapshot of its own: send the snapshot again")
 )
 
 // FSM returns the state machine that Raft must use instead of inner. If a snapshot from another node is installed while this node takes
@@ -47,39 +47,39 @@ func (m machine) Snapshot() (raft.FSMSnapshot, error) {
 		m.own.end(n)
 		return nil, err
 	}
-	return &taking{inner, m.own, n}, nil
+	return &ownSnapshot{inner, m.own, n}, nil
 }
 
-// taking is a snapshot that this node takes of itself. Raft releases it after recording it as its last.
-type taking struct {
+// ownSnapshot is a snapshot that this node takes of itself. Raft releases it after recording it as its last.
+type ownSnapshot struct {
 	raft.FSMSnapshot
 	own *own
 	n   uint64
 }
 
 // Persist implements raft.FSMSnapshot.
-func (s *taking) Persist(sink raft.SnapshotSink) error {
-	if err := s.FSMSnapshot.Persist(closing{sink, s}); err != nil {
+func (s *ownSnapshot) Persist(sink raft.SnapshotSink) error {
+	if err := s.FSMSnapshot.Persist(ownSink{sink, s}); err != nil {
 		return err
 	}
 	return s.own.finish(s.n)
 }
 
 // Release implements raft.FSMSnapshot.
-func (s *taking) Release() {
+func (s *ownSnapshot) Release() {
 	s.FSMSnapshot.Release()
 	s.own.end(s.n)
 }
 
-// closing is the sink of such a snapshot, which exists once it is closed.
-type closing struct {
+// ownSink is the sink of such a snapshot, which exists once it is closed.
+type ownSink struct {
 	raft.SnapshotSink
-	taking *taking
+	ownSnapshot *ownSnapshot
 }
 
 // Close implements io.Closer.
-func (c closing) Close() error {
-	if err := c.taking.own.finish(c.taking.n); err != nil {
+func (c ownSink) Close() error {
+	if err := c.ownSnapshot.own.finish(c.ownSnapshot.n); err != nil {
 		return err
 	}
 	return c.SnapshotSink.Close()
@@ -132,7 +132,7 @@ func (o *own) cancel() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.finishing {
-		return errOwnCloses
+		return errFinishingOwn
 	}
 	o.taken, o.installing = 0, true
 	return nil

@@ -75,14 +75,14 @@ func TestNoSnapshotIsInstalledWhileItsOwnIsBeingFinished(t *testing.T) {
 		closed, persisted := make(chan struct{}), make(chan error, 1)
 		go func() { persisted <- taken.Persist(slowSink{closed: closed}) }()
 		synctest.Wait()
-		if err := install(); !errors.Is(err, errOwnCloses) {
+		if err := install(); !errors.Is(err, errFinishingOwn) {
 			t.Errorf("while its own snapshot is being closed: %v", err)
 		}
 		close(closed)
 		if err := <-persisted; err != nil {
 			t.Errorf("its own snapshot: %v", err)
 		}
-		if err := install(); !errors.Is(err, errOwnCloses) || passed != 0 {
+		if err := install(); !errors.Is(err, errFinishingOwn) || passed != 0 {
 			t.Errorf("before Raft has recorded it: %v, %d passed on", err, passed)
 		}
 		taken.Release()

@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// recent is how old the last answer to an append may be. An idle leader sends an append every 50 to 100 ms.
-	recent = time.Second
-	// lag is how many entries a member may lack and still count as caught up.
-	lag = 256
+	// maxAnswerAge is how old the last answer to an append may be. An idle leader sends an append every 50 to 100 ms.
+	maxAnswerAge = time.Second
+	// maxLag is how many entries a member may lack and still count as caught up.
+	maxLag = 256
 )
 
 // progress has how much of this leader's log each member has, by its last answer to an append.
@@ -58,5 +58,5 @@ func (t *Transport) MayTakeOver(id raft.ServerID) bool {
 	defer t.progress.mu.Unlock()
 	last, ok := t.progress.last[id]
 	delete(t.progress.last, id)
-	return ok && s != nil && time.Since(last.at) <= recent && last.index+lag >= s.raft.LastIndex()
+	return ok && s != nil && time.Since(last.at) <= maxAnswerAge && last.index+maxLag >= s.raft.LastIndex()
 }

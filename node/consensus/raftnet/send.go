@@ -42,7 +42,7 @@ func split(req *raft.AppendEntriesRequest) (first, rest *raft.AppendEntriesReque
 		if size += len(entry.Data); size > maxAppend && i > 0 {
 			head, last := *req, req.Entries[i-1]
 			head.Entries = req.Entries[:i]
-			return &head, behind(req, last.Index, last.Term)
+			return &head, entriesAfter(req, last.Index, last.Term)
 		}
 	}
 	return req, nil

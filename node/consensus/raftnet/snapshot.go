@@ -67,7 +67,7 @@ func (t *Transport) judge(req *raft.InstallSnapshotRequest) (resp raft.RPCRespon
 	case err != nil || !follows:
 	case committed == nil:
 		err = errNotBound
-	case req.LastLogIndex > (*committed)(): // which needs one
+	case req.LastLogIndex > (*committed)():
 		wanted = true
 	default:
 		t.cfg.Logger.Info("snapshot not installed: all of it is committed here", "snapshot-index", req.LastLogIndex, "snapshot-term", req.Term)

@@ -4,10 +4,13 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // onLoopback creates a transport over real sockets.
@@ -62,7 +65,7 @@ func TestTCPCloseEndsConnections(t *testing.T) {
 
 // Connections of unknown callers do not exclude members, and are closed after a short time.
 func TestTCPBoundsConnections(t *testing.T) {
-	trans := onLoopback(t, func(c *TCPConfig) { c.MaxConns, c.LocalID = 8, "n" })
+	trans := onLoopback(t, func(c *TCPConfig) { c.MaxConns, c.LocalID, c.Timeout = 8, "n", time.Hour })
 	ask := func(peer *Transport) error {
 		return peer.AppendEntries("n", trans.LocalAddr(), &raft.AppendEntriesRequest{Term: 1}, new(raft.AppendEntriesResponse))
 	}
@@ -70,18 +73,19 @@ func TestTCPBoundsConnections(t *testing.T) {
 	if err := ask(old); err != nil { // the connection stays in the pool
 		t.Fatal(err)
 	}
-	var strangers []net.Conn
+	var closed atomic.Int32
 	for range 10 {
 		stranger, err := net.Dial("tcp", string(trans.LocalAddr()))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { stranger.Close() })
-		strangers = append(strangers, stranger)
+		go func() {
+			io.Copy(io.Discard, stranger)
+			closed.Add(1)
+		}()
 	}
-	for _, stranger := range strangers[:8] {
-		expectEnd(t, stranger)
-	}
+	testkit.Await(t, "all but two of the strangers' connections to be closed", func() bool { return closed.Load() == 8 })
 	for _, peer := range []*Transport{old, onLoopback(t, func(c *TCPConfig) { c.LocalID = "young" })} {
 		if err := ask(peer); err != nil {
 			t.Errorf("a member's connection: %v", err)

@@ -99,18 +99,18 @@ func (s *Snapshots) newest() (m raft.SnapshotMeta, whole bool, err error) {
 		return m, true, nil
 	}
 	if damaged == nil {
-		damaged = fmt.Errorf("snapshots/%d-%d-…: what is kept of it cannot be read", term, index)
+		damaged = fmt.Errorf("snapshots/%d-%d-…: its metadata cannot be read", term, index)
 	}
-	if err := s.bridge(m.Index, index, term); err != nil {
-		return m, false, lost(errors.Join(damaged, err))
+	if err := s.checkLogCovers(m.Index, index, term); err != nil {
+		return m, false, damagedError(errors.Join(damaged, err))
 	}
-	s.log.Error("a snapshot is damaged, and an older one is used with the log: nothing is lost, but look after this node's disk",
+	s.log.Error("a snapshot is damaged, and an older one is used with the log: nothing is lost, but check this node's disk",
 		"error", damaged, "used", m.Index)
 	return m, false, nil
 }
 
-// bridge returns an error unless the log has the entries after from up to index, which is of term.
-func (s *Snapshots) bridge(from, index, term uint64) error {
+// checkLogCovers returns an error unless the log has the entries after from up to index, which is of term.
+func (s *Snapshots) checkLogCovers(from, index, term uint64) error {
 	first, err := s.logs.FirstIndex()
 	if err != nil {
 		return err
@@ -135,8 +135,8 @@ func (s *Snapshots) bridge(from, index, term uint64) error {
 	return nil
 }
 
-// follow returns an error unless the log has, and can read, all entries after from.
-func (s *Snapshots) follow(from uint64) error {
+// checkLogAfter returns an error unless the log has, and can read, all entries after from.
+func (s *Snapshots) checkLogAfter(from uint64) error {
 	last, err := s.logs.LastIndex()
 	if err != nil {
 		return fmt.Errorf("the log: %w", err)
@@ -144,7 +144,7 @@ func (s *Snapshots) follow(from uint64) error {
 	for i := from + 1; i <= last; i++ {
 		switch err := s.logs.GetLog(i, new(raft.Log)); {
 		case errors.Is(err, raft.ErrLogNotFound):
-			return lost(fmt.Errorf("the snapshot ends with entry %d, and entry %d is missing in the log, which ends with %d", from, i, last))
+			return damagedError(fmt.Errorf("the snapshot ends with entry %d, and entry %d is missing in the log, which ends with %d", from, i, last))
 		case err != nil:
 			return err
 		}
@@ -152,7 +152,7 @@ func (s *Snapshots) follow(from uint64) error {
 	return nil
 }
 
-func lost(cause error) error {
+func damagedError(cause error) error {
 	return fmt.Errorf("the snapshots and the log are %w: %w: stop the node, empty its data directory and let it join "+
 		"as a new member", ErrDamaged, cause)
 }

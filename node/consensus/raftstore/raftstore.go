@@ -40,7 +40,7 @@ func Open(logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotSt
 			return nil, nil, err
 		}
 	}
-	if err := s.follow(newest.Index); err != nil {
+	if err := s.checkLogAfter(newest.Index); err != nil {
 		return nil, nil, err
 	}
 	last, err := logs.LastIndex()
