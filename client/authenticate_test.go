@@ -40,6 +40,7 @@ func visit(h http.Handler, headers, cookies []string) (result string, deleted bo
 }
 
 func TestTokenSelection(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	kq := cluster.Client(client.Config{})
 	alice, stale := tokens(t, kq)
@@ -108,6 +109,7 @@ func TestTokenSelection(t *testing.T) {
 }
 
 func TestLogoutEndsAllSessionsOfTheRequest(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	in := func(session string) string { return token(t, kq, "alice", client.InSession(session)) }
 	script, host, domain, phone := in("script"), in(""), in("domain"), in("phone")
@@ -125,6 +127,7 @@ func TestLogoutEndsAllSessionsOfTheRequest(t *testing.T) {
 }
 
 func TestOnlyPreflightsGoToTheCORSHandler(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	cors := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) })
 	kq, unset := cluster.Client(client.Config{Preflight: cors}), cluster.Client(client.Config{})

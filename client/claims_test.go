@@ -30,6 +30,7 @@ func verifier(t *testing.T, kq *client.Client) func(*client.Token, error) *clien
 }
 
 func TestRegisteredClaimsAreDecodedAndCanBePassedBack(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.NewWith(t, clienttest.Settings{Issuer: "acme"}).Client(client.Config{Audience: "shop"})
 	verified, ctx := verifier(t, kq), t.Context()
 	me := verified(kq.Issue(ctx, "ada", Profile{"pro"}))
@@ -79,6 +80,7 @@ func TestRegisteredClaimsAreDecodedAndCanBePassedBack(t *testing.T) {
 }
 
 func TestKeepTTLKeepsTheLifetimeUpToTheLimit(t *testing.T) {
+	t.Parallel()
 	for _, ttl := range []time.Duration{30 * 24 * time.Hour, time.Hour - time.Second} {
 		kq := clienttest.NewWith(t, clienttest.Settings{MaxTTL: ttl}).Client(client.Config{})
 		verified, ctx := verifier(t, kq), t.Context()
@@ -100,6 +102,7 @@ func TestKeepTTLKeepsTheLifetimeUpToTheLimit(t *testing.T) {
 }
 
 func TestAFakeUserHasClaimsButNoAccess(t *testing.T) {
+	t.Parallel()
 	me, err := client.FakeUser("ada", Profile{"pro"}, client.InSession("phone"), client.WithTTL(time.Hour))
 	noError(t, err)
 	var got jwtProfile

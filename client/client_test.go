@@ -32,6 +32,7 @@ type profile struct {
 const big = 1<<53 - 1
 
 func TestAUserIsIssuedVerifiedRenewedAndLoggedOut(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	kq, forum := cluster.Client(client.Config{Audience: "shop"}), cluster.Client(client.Config{Audience: "forum"})
 	issued, err := kq.Issue(t.Context(), "alice", profile{"pro", big, []any{big, "x"}}, client.InSession("phone"), client.WithTTL(time.Minute))
@@ -87,6 +88,7 @@ func TestAUserIsIssuedVerifiedRenewedAndLoggedOut(t *testing.T) {
 }
 
 func TestEachSessionCanBeEndedByItself(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	verify := func(token string) *client.Verified {
 		v, _ := kq.Verify(t.Context(), token)
@@ -125,6 +127,7 @@ func TestEachSessionCanBeEndedByItself(t *testing.T) {
 
 // No zero value, empty text or ignored result lets anyone in or logs everyone out.
 func TestZeroValuesAreRefused(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	alice := token(t, kq, "alice")
 	ctx := t.Context()
@@ -171,6 +174,7 @@ func TestZeroValuesAreRefused(t *testing.T) {
 
 // Who ignores the error of a renewal must not log the user out while the cluster is gone.
 func TestAFailedRenewalKeepsTheBrowsersToken(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	kq := cluster.Client(client.Config{})
 	me, err := kq.Verify(t.Context(), token(t, kq, "alice"))
@@ -188,6 +192,7 @@ func TestAFailedRenewalKeepsTheBrowsersToken(t *testing.T) {
 
 // A websocket can remember the token with which it was opened for longer than the token lives.
 func TestALogOutWithAnOldTokenIsFinal(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	first := token(t, kq, "alice", client.WithTTL(time.Second))
 	old, err := kq.Verify(t.Context(), first)
@@ -208,6 +213,7 @@ func TestALogOutWithAnOldTokenIsFinal(t *testing.T) {
 }
 
 func TestErrorsNameTheField(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	for field, call := range map[string]func() (*client.Token, error){
 		"user":    func() (*client.Token, error) { return kq.Issue(t.Context(), "a\nb", nil) },
@@ -229,6 +235,7 @@ func TestErrorsNameTheField(t *testing.T) {
 }
 
 func TestTheCookieIsOnlyForThisHost(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	issued, err := kq.Issue(t.Context(), "alice", nil, client.WithTTL(time.Minute))
 	if err != nil {
@@ -247,6 +254,7 @@ func TestTheCookieIsOnlyForThisHost(t *testing.T) {
 }
 
 func TestTokensAreNotPrinted(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	issued, err := kq.Issue(t.Context(), "alice", profile{Plan: "pro"})
 	if err != nil {
@@ -344,6 +352,7 @@ func TestMalformedTokensAreNotSent(t *testing.T) {
 }
 
 func TestTheContextsDeadlineCounts(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	kq := cluster.Client(client.Config{})
 	alice := token(t, kq, "alice")

@@ -13,6 +13,7 @@ import (
 )
 
 func TestSubdomainsShareALogin(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{
 		CookieDomain: ".example.com", CookiePath: "/shop", CookieSameSite: http.SameSiteStrictMode,
 	})

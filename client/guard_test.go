@@ -50,6 +50,7 @@ func userOf(ctx context.Context) string {
 }
 
 func TestOnlyRequestsWithAValidTokenArePassedOn(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{CookieName: "session"})
 	valid, revoked := tokens(t, kq)
 	const invalid, unclear = `Bearer error="invalid_token"`, `Bearer error="invalid_request"`
@@ -97,6 +98,7 @@ func TestOnlyRequestsWithAValidTokenArePassedOn(t *testing.T) {
 
 // A header with a damaged token must not count as a request without a token.
 func TestOnlyARequestWithoutATokenIsAnonymous(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	const token = "e30.e30.e30"
 	for header, status := range map[string]int{
@@ -121,6 +123,7 @@ func TestOnlyARequestWithoutATokenIsAnonymous(t *testing.T) {
 
 // Connect, gRPC and gRPC-Web clients understand the refusals too.
 func TestConnectHandlersAreGuarded(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	valid, revoked := tokens(t, kq)
 	const procedure = "/test.v1.Who/Am"
@@ -150,6 +153,7 @@ func TestConnectHandlersAreGuarded(t *testing.T) {
 }
 
 func TestWithoutNodesNobodyIsLoggedOut(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	kq := cluster.Client(client.Config{})
 	cookie := token(t, kq, "alice")
@@ -172,6 +176,7 @@ func TestWithoutNodesNobodyIsLoggedOut(t *testing.T) {
 
 // If an inner guard gets no token, its handler gets no user, even if an outer guard has accepted one of another cookie.
 func TestAnInnerGuardDoesNotUseTheTokenOfAnOuterOne(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	outer, inner := cluster.Client(client.Config{CookieName: "outer"}), cluster.Client(client.Config{CookieName: "inner"})
 	r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
@@ -183,6 +188,7 @@ func TestAnInnerGuardDoesNotUseTheTokenOfAnOuterOne(t *testing.T) {
 }
 
 func TestAServiceCanWriteItsOwnRefusals(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{Refuse: func(w http.ResponseWriter, r *http.Request, status int, err error) {
 		w.WriteHeader(status)
 		fmt.Fprintf(w, "%s: log in again: %t", r.URL.Path, errors.Is(err, client.ErrInvalidToken))

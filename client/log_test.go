@@ -58,6 +58,7 @@ func TestFailuresHaveAStatusAndAThrottledLogLine(t *testing.T) {
 }
 
 func TestInvalidTokensAndCanceledCallsAreNotLogged(t *testing.T) {
+	t.Parallel()
 	var log bytes.Buffer
 	kq := clienttest.New(t).Client(client.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	valid, revoked := tokens(t, kq)

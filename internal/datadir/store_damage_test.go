@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // content is everything that raft can read from a store.
@@ -129,7 +131,7 @@ func TestGarbledFileIsNeverReadWrongly(t *testing.T) {
 		"cut off and regrown":  func(b []byte) []byte { clear(b[r.IntN(len(b)):]); return b },
 		"something at its end": func(b []byte) []byte { return append(b, bytes.Repeat([]byte{1}, r.IntN(9999))...) },
 	}
-	const trials = 12
+	trials := testkit.ByLevel(2, 12, 100)
 	for name, f := range garble {
 		t.Run(name, func(t *testing.T) {
 			refused := 0
@@ -188,7 +190,7 @@ func TestTornCommitIsUndone(t *testing.T) {
 
 	r := rand.New(rand.NewPCG(3, 4))
 	torn := filepath.Join(dir, "torn.db")
-	for i := range 25 {
+	for i := 0; i < 25; i += testkit.ByLevel(6, 1, 1) {
 		b := bytes.Clone(old)
 		for at := 2 * pageSize; at < len(b); at += 512 {
 			if r.IntN(100) < 4*i {

@@ -12,6 +12,7 @@ import (
 )
 
 func TestFormsOfOtherSitesAreRefused(t *testing.T) {
+	t.Parallel()
 	app := start(t, clienttest.New(t), io.Discard)
 	b := newBrowser(t, chrome)
 	b.mustLogIn(app, "ada", adasPassword)
@@ -38,6 +39,7 @@ func TestFormsOfOtherSitesAreRefused(t *testing.T) {
 }
 
 func TestPagesRunNoInjectedScript(t *testing.T) {
+	t.Parallel()
 	app := start(t, clienttest.New(t), io.Discard)
 	got := newBrowser(t, chrome).logIn(app, `"><script>alert(1)</script>`, "x")
 	if strings.Contains(got.body, "<script") || !strings.Contains(got.body, "&lt;script") {
@@ -56,6 +58,7 @@ func TestPagesRunNoInjectedScript(t *testing.T) {
 
 // The field that is to be filled in next has the focus.
 func TestTheNextFieldHasTheFocus(t *testing.T) {
+	t.Parallel()
 	app := start(t, clienttest.New(t), io.Discard)
 	b := newBrowser(t, chrome)
 	for field, got := range map[string]page{"name": b.get(app), "password": b.logIn(app, "ada", "x")} {
@@ -67,6 +70,7 @@ func TestTheNextFieldHasTheFocus(t *testing.T) {
 }
 
 func TestTheURLCannotLogIn(t *testing.T) {
+	t.Parallel()
 	app := start(t, clienttest.New(t), io.Discard)
 	query := "/login?name=ada&password=" + url.QueryEscape(adasPassword)
 	if got := newBrowser(t, chrome).do(http.MethodPost, app+query, nil); got.StatusCode != http.StatusForbidden {
@@ -75,6 +79,7 @@ func TestTheURLCannotLogIn(t *testing.T) {
 }
 
 func TestAFormThatIsTooLongIsNotRead(t *testing.T) {
+	t.Parallel()
 	app := start(t, clienttest.New(t), io.Discard)
 	form := url.Values{"name": {"ada"}, "password": {adasPassword}, "x": {strings.Repeat("x", maxForm)}}
 	if got := newBrowser(t, chrome).do(http.MethodPost, app+"/login", form); got.StatusCode != http.StatusForbidden {
@@ -83,6 +88,7 @@ func TestAFormThatIsTooLongIsNotRead(t *testing.T) {
 }
 
 func TestTheLogHasNoSecrets(t *testing.T) {
+	t.Parallel()
 	var log testkit.Log
 	app := start(t, clienttest.New(t), &log)
 	b := newBrowser(t, chrome)
@@ -102,6 +108,7 @@ func TestTheLogHasNoSecrets(t *testing.T) {
 }
 
 func TestDevicesHaveTheNamesThatUsersKnow(t *testing.T) {
+	t.Parallel()
 	for agent, want := range map[string]string{
 		firefox: "Firefox on Android",
 		chrome:  "Chrome on Linux",

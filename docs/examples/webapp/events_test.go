@@ -31,6 +31,7 @@ func (b *browser) listen(app, first string) (mustEndWith func(string)) {
 }
 
 func TestAStreamReportsANewRoleAndALogout(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	one, other := start(t, cluster, io.Discard), start(t, cluster, io.Discard)
 	ada, bob := adaAndBob(t, one)

@@ -205,6 +205,7 @@ func mustParse(t *testing.T, address string) *url.URL {
 }
 
 func TestOnlyThoseWhoAreLoggedInSeeTheirPage(t *testing.T) {
+	t.Parallel()
 	app := start(t, clienttest.New(t), io.Discard)
 	b := newBrowser(t, chrome)
 	b.mustSee(app, "")
@@ -221,6 +222,7 @@ func TestOnlyThoseWhoAreLoggedInSeeTheirPage(t *testing.T) {
 }
 
 func TestASecondLogInReplacesTheFirst(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	app := start(t, cluster, io.Discard)
 	b, thief := newBrowser(t, chrome), newBrowser(t, chrome)
@@ -235,6 +237,7 @@ func TestASecondLogInReplacesTheFirst(t *testing.T) {
 }
 
 func TestADeviceIsLoggedOutFromAnother(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	one, other := start(t, cluster, io.Discard), start(t, cluster, io.Discard)
 	phone, laptop, thief, bobs := newBrowser(t, firefox), newBrowser(t, chrome), newBrowser(t, chrome), newBrowser(t, chrome)
@@ -280,6 +283,7 @@ func issue(t *testing.T, cluster *clienttest.Cluster, audience string) string {
 
 // Other services can leave out the session's id. Such a session is on the list, and ends with all others.
 func TestASessionWithoutAnIDIsListed(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	app := start(t, cluster, io.Discard)
 	b, other := newBrowser(t, chrome), newBrowser(t, chrome)
@@ -298,6 +302,7 @@ func TestASessionWithoutAnIDIsListed(t *testing.T) {
 }
 
 func TestLoggingOutEverywhereEndsTheUsersSessionsAndNoOthers(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	one, other := start(t, cluster, io.Discard), start(t, cluster, io.Discard)
 	phone, laptop, bobs := newBrowser(t, firefox), newBrowser(t, chrome), newBrowser(t, chrome)
@@ -319,6 +324,7 @@ func TestLoggingOutEverywhereEndsTheUsersSessionsAndNoOthers(t *testing.T) {
 }
 
 func TestUsersStayLoggedInWithoutAnAccessCookie(t *testing.T) {
+	t.Parallel()
 	app := start(t, clienttest.New(t), io.Discard)
 	b := newBrowser(t, chrome)
 	b.mustLogIn(app, "ada", adasPassword)
@@ -332,6 +338,7 @@ func TestUsersStayLoggedInWithoutAnAccessCookie(t *testing.T) {
 }
 
 func TestLoggingOutTheOthersKeepsThisDevice(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	app := start(t, cluster, io.Discard)
 	phone, laptop, unnamed := newBrowser(t, firefox), newBrowser(t, chrome), newBrowser(t, chrome)
@@ -345,6 +352,7 @@ func TestLoggingOutTheOthersKeepsThisDevice(t *testing.T) {
 }
 
 func TestATokenForAnotherServiceIsNotValidHere(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	app := start(t, cluster, io.Discard)
 	b := newBrowser(t, chrome)
@@ -353,6 +361,7 @@ func TestATokenForAnotherServiceIsNotValidHere(t *testing.T) {
 }
 
 func TestWithoutAClusterNobodyIsLetIn(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	i := &instance{cluster: cluster, log: io.Discard}
 	app := i.start(t)
@@ -368,6 +377,7 @@ func TestWithoutAClusterNobodyIsLetIn(t *testing.T) {
 
 // A single node of three can verify tokens for a while, but cannot end sessions. The page must not say that it has.
 func TestALogOutThatFailsKeepsTheSession(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.NewCluster(t, 3)
 	i := &instance{cluster: cluster, log: io.Discard}
 	app := i.start(t)

@@ -35,6 +35,7 @@ func adaAndBob(t *testing.T, app string) (ada, bob *browser) {
 }
 
 func TestARoleChangesAtOnceAtAllInstances(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.New(t)
 	one, other := start(t, cluster, io.Discard), start(t, cluster, io.Discard)
 	ada, bob := adaAndBob(t, one)
@@ -50,6 +51,7 @@ func TestARoleChangesAtOnceAtAllInstances(t *testing.T) {
 }
 
 func TestASlowCallDoesNotUndoADemotion(t *testing.T) {
+	t.Parallel()
 	for _, slow := range []string{"Login", "SetClaims"} {
 		t.Run(slow, func(t *testing.T) {
 			var demote atomic.Pointer[func()]

@@ -66,6 +66,7 @@ func TestARequestThatNeverEndsIsCutOff(t *testing.T) {
 }
 
 func TestTheServiceEndsWhenItsRequestsAreAnswered(t *testing.T) {
+	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -210,6 +211,7 @@ func runUntilTheEnd(t *testing.T, run func(context.Context) error) {
 
 // As README.md starts it.
 func TestTheServiceWorksOverTLS(t *testing.T) {
+	t.Parallel()
 	node, ca, token := secureNode(t)
 	out, shown := io.Pipe()
 	runUntilTheEnd(t, func(ctx context.Context) error {
@@ -234,6 +236,7 @@ func TestTheServiceWorksOverTLS(t *testing.T) {
 }
 
 func TestWhatIsWrongWithTheSettingsIsNamed(t *testing.T) {
+	t.Parallel()
 	for setting, args := range map[string][2]string{
 		"KEYQUORUM_": {"127.0.0.1:0", "127.0.0.1:7400,ftp://x"},
 		"--listen":   {"nowhere", "127.0.0.1:7400"},

@@ -10,6 +10,7 @@ import (
 )
 
 func TestAnUnknownUserGetsTheAnswerOfAWrongPassword(t *testing.T) {
+	t.Parallel()
 	app := start(t, clienttest.New(t), io.Discard)
 	b := newBrowser(t, chrome)
 	unknown, wrong := b.logIn(app, "eve", "x"), b.logIn(app, "ada", "x")
