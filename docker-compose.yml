@@ -23,7 +23,7 @@ x-node: &node
     - --listen=0.0.0.0:7400
     - --probe-listen=0.0.0.0:7403
     - --join=node1.peers:7402,node2.peers:7402,node3.peers:7402
-    - --audit-keep=${AUDIT_KEEP:-0} # files of 64 MiB; 0 keeps all (docs/operating/audit.md#retention)
+    - --audit-keep=${AUDIT_KEEP:-0} # files of 64 MiB; 0 keeps all (docs/operating/audit-retention.md)
   healthcheck:
     test: [CMD, /keyquorum, health, "--addr=http://127.0.0.1:7403", --timeout=3s]
     interval: 2s

@@ -34,6 +34,12 @@ var otherPrograms = map[string]string{
 	"kubectl":   "no test has Kubernetes; test/helm gives the commands that create Secrets to a stand-in",
 	"git":       "it works on the reader's clone",
 	"ssh":       "it needs a second machine",
+	"vault":     "it stands for the reader's secret manager",
+
+	"chronyc":    "it only shows the state of the reader's machine",
+	"iostat":     "it only shows the state of the reader's machine",
+	"journalctl": "it only shows the state of the reader's machine",
+	"openssl":    "it only shows the reader's certificate",
 }
 
 // standardPrograms are those of the shell and of every Unix system. Their arguments are the reader's own files.

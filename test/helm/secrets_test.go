@@ -25,14 +25,14 @@ const kubectl = `kubectl() {
 }
 `
 
-// createSecrets runs the manual's first commands, and returns the folder with the CA.
+// createSecrets runs the manual's commands that create the Secrets, and returns the folder with the CA.
 func createSecrets(t *testing.T, secrets string) string {
 	t.Helper()
 	manual, err := os.ReadFile("../../docs/operating/kubernetes.md")
 	must(t, err)
 	bin, err := filepath.Abs("../../bin")
 	must(t, err)
-	commands := regexp.MustCompile("(?s)```sh\n(.*?)```").FindSubmatch(manual)[1]
+	commands := regexp.MustCompile("(?s)Create the Secrets\n.*?```sh\n(.*?)```").FindSubmatch(manual)[1]
 	shell := exec.CommandContext(t.Context(), "bash", "-euc", kubectl+string(commands))
 	shell.Dir, shell.Env = t.TempDir(), []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "SECRETS=" + secrets}
 	if out, err := shell.CombinedOutput(); err != nil {

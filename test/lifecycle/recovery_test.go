@@ -112,9 +112,9 @@ func (d *disaster) startGateway() func(token string) int {
 
 var completeBefore = regexp.MustCompile(`complete before +(\S+)`)
 
-// followRunbook runs the commands of docs/operating/backup.md, and returns the time that "backup show" printed.
+// followRunbook runs the commands of the recovery runbook, and returns the time that "backup show" printed.
 func (d *disaster) followRunbook(survivor *e2e.Node, apiTokenID string, keepSessions bool) time.Time {
-	steps := documented(d.t, "operating/backup.md", "Runbook", 6) // five commands, and an alternative to the last
+	steps := documented(d.t, "runbooks/recover-cluster.md", "Runbook", 6) // the sixth is an alternative to the fifth
 	if keepSessions {
 		steps[4] = steps[5]
 	}

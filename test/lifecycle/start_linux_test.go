@@ -234,13 +234,9 @@ func TestStartGrowsToThreeNodesAsDocumented(t *testing.T) {
 	testkit.Full(t)
 	t.Parallel()
 	s := newStartSite(t)
-	page, err := os.ReadFile("../../docs/operating/cluster.md")
-	s.check(err)
-	section := regexp.MustCompile(`(?s)### Growing to three nodes.*?\n#`).FindString(string(page))
-	section = regexp.MustCompile(`n(\d)\.internal`).ReplaceAllString(section, "127.0.27.$1")
-	steps := regexp.MustCompile(`(?m)^    keyquorum .*`).FindAllString(section, -1)
-	if len(steps) != 5 {
-		t.Fatalf("the page has the commands %q", steps)
+	steps := documented(t, "operating/growing.md", "Steps", 5)
+	for i, step := range steps {
+		steps[i] = regexp.MustCompile(`n(\d)\.internal`).ReplaceAllString(step, "127.0.27.$1")
 	}
 	restart, setup, serve, settings, status := steps[0], steps[1], steps[2], steps[3], steps[4]
 

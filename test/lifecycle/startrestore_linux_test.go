@@ -10,7 +10,8 @@ import (
 func TestStartIsRestoredElsewhereAsDocumented(t *testing.T) {
 	testkit.Full(t)
 	t.Parallel()
-	steps := documented(t, "operating/backup.md", "One node", 7)
+	steps := append(documented(t, "operating/backup.md", "One node", 2),
+		documented(t, "runbooks/restore-single-node.md", "What to do", 5)...)
 	backUp, pack, unpack, adapt := steps[0], steps[1], steps[2], steps[3]
 	serve, show, found := steps[4], steps[5], steps[6]
 	s := newStartSite(t)

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"image"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -28,9 +29,9 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func read(t *testing.T, path string) string {
+func read(t *testing.T, file string) string {
 	t.Helper()
-	text, err := os.ReadFile(path)
+	text, err := os.ReadFile(file)
 	must(t, err)
 	return string(text)
 }
@@ -109,19 +110,44 @@ func TestEveryMetricIsInTheReference(t *testing.T) {
 	}
 }
 
-func TestEveryAlertLinksToItsRunbook(t *testing.T) {
-	const page = "https://github.com/keyquorum/keyquorum/blob/main/docs/operating/cluster.md#"
-	var links []string
-	punctuation := regexp.MustCompile(`[^\w -]`)
-	for line := range strings.Lines(read(t, "../../docs/operating/cluster.md")) {
-		if strings.HasPrefix(line, "##") {
-			title := strings.TrimSpace(punctuation.ReplaceAllString(strings.ToLower(line), ""))
-			links = append(links, page+strings.ReplaceAll(title, " ", "-"))
+// linkFor returns the target of the link that stands on the same line as the alert's name; "" if there is none.
+func linkFor(text, name string) string {
+	for line := range strings.Lines(text) {
+		link := regexp.MustCompile(`\]\(([^)#]+)`).FindStringSubmatch(line)
+		if link != nil && strings.Contains(line, "`"+name+"`") {
+			return link[1]
 		}
 	}
+	return ""
+}
+
+// runbookOf follows an alert's runbook_url to a section of the signpost page, and from there to the page for this
+// alert. It returns that page's path below docs; "" if the link leads nowhere.
+func runbookOf(t *testing.T, a alert) string {
+	t.Helper()
+	const signpost = "https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#"
+	punctuation := regexp.MustCompile(`[^\w -]`)
+	for section := range strings.SplitSeq(read(t, testkit.Root("docs/OPERATIONS.md")), "\n#") {
+		title, text, _ := strings.Cut(section, "\n")
+		title = strings.TrimSpace(punctuation.ReplaceAllString(strings.ToLower(title), ""))
+		if a.Annotations["runbook_url"] == signpost+strings.ReplaceAll(title, " ", "-") {
+			return linkFor(text, a.Alert)
+		}
+	}
+	return ""
+}
+
+func TestEveryAlertLinksToItsRunbook(t *testing.T) {
+	index := read(t, testkit.Root("docs/runbooks/README.md"))
 	for _, a := range readAlerts(t) {
-		if link := a.Annotations["runbook_url"]; !slices.Contains(links, link) {
-			t.Errorf("%s links to %q, which is no section of docs/operating/cluster.md", a.Alert, link)
+		switch page := runbookOf(t, a); {
+		case page == "":
+			t.Errorf("%s links to %q, which is no section of docs/OPERATIONS.md with a link for this alert",
+				a.Alert, a.Annotations["runbook_url"])
+		case !strings.Contains(read(t, testkit.Root("docs", page)), "`"+a.Alert+"`"):
+			t.Errorf("%s leads to docs/%s, which does not mention it", a.Alert, page)
+		case path.Join("runbooks", linkFor(index, a.Alert)) != page:
+			t.Errorf("docs/runbooks/README.md does not list docs/%s for %s", page, a.Alert)
 		}
 		if a.Annotations["summary"] == "" || a.Annotations["description"] == "" ||
 			!slices.Contains([]string{"critical", "warning", "info"}, a.Labels["severity"]) {
