@@ -68,7 +68,7 @@ func codeCell(text string) string {
 func TestReferenceOfSettingsIsCurrent(t *testing.T) {
 	page := newReferencePage("Settings",
 		"A flag overrides a variable, and a variable overrides a key in the YAML file that `--config` or\n"+
-			"`KEYQUORUM_CONFIG` names. [CLI.md](CLI.md) explains how to write values.")
+			"`KEYQUORUM_CONFIG` names. [The command line](cli.md) explains how to write values.")
 	columns := []string{"flag", "variable", "key", "default", "meaning"}
 	page.table("Node", "For `keyquorum serve`.", columns...)
 	page.flags(t, "serve")

@@ -35,7 +35,7 @@ func TestReferenceOfMetricsIsCurrent(t *testing.T) {
 	t.Cleanup(func() { <-ended })
 	gateway := log.await(t, `the gateway answers" at=(\S+)`)[0]
 
-	page := newReferencePage("Metrics", "[MONITORING.md](../operating/monitoring.md) explains how to collect them. "+
+	page := newReferencePage("Metrics", "[Monitoring](../operating/monitoring.md) explains how to collect them. "+
 		"Nodes and gateways also serve the standard `go_*` and `process_*` metrics.")
 	columns := []string{"name", "type", "labels", "meaning"}
 	page.table("Node", "At `/metrics` of `keyquorum serve`.", columns...)

@@ -216,7 +216,7 @@ func TestEveryReasonHasAnExplanation(t *testing.T) {
 		n.tokens[name] = &v1.VerifyResponse{Reason: v1.VerifyResponse_Reason(number)}
 	}
 	for number, name := range v1.VerifyResponse_Reason_name {
-		if out := sh.must(1, "verify", name).out; number != 0 && strings.Contains(out, "does not know") {
+		if out := sh.run("verify", name).out; number != 0 && !strings.Contains(out, name) || strings.Contains(out, "does not know") {
 			t.Errorf("the reason %s has no explanation: %s", name, out)
 		}
 	}

@@ -48,6 +48,9 @@ type Aliased interface {
 	Aliases(args []string) (commands any, used bool)
 }
 
+// Suggester is a set of commands that knows what users mean by some commands that do not exist.
+type Suggester interface{ Suggestions() Suggestions }
+
 // Session is what a command gets besides its own fields.
 type Session struct {
 	Stdin io.Reader
@@ -160,6 +163,11 @@ func (s *Session) Parse(commands any, args []string) (name string, command Comma
 	default:
 		s.explain(node)
 		return name, nil, nil
+	}
+	if c, ok := commands.(Suggester); ok && kctx.Error != nil {
+		if err := c.Suggestions().find(s.app.Model.Node, args); err != nil {
+			return Program, nil, err
+		}
 	}
 	command, err = s.configure(settings, kctx)
 	return name, command, err

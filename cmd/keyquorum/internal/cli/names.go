@@ -132,3 +132,24 @@ func (s *settings) checkVariables(environ, args []string) {
 		}
 	}
 }
+
+// Suggestions maps commands that do not exist, comma-separated, to the advice for a user who has typed one of them.
+type Suggestions map[string]string
+
+// find returns a usage error with the advice for a command line, or nil if there is none.
+func (all Suggestions) find(node *kong.Node, args []string) error {
+	for _, word := range args {
+		if child := childOf(node, word); child != node {
+			node = child
+			continue
+		}
+		typed := strings.TrimSpace(node.Path() + " " + word)
+		matches := func(guess string) bool { return sameName(guess, typed) && !strings.HasPrefix(word, "-") }
+		for guesses, advice := range all {
+			if slices.ContainsFunc(strings.Split(guesses, ", "), matches) {
+				return Usagef("%q is not a command. %s", typed, advice)
+			}
+		}
+	}
+	return nil
+}
