@@ -9,6 +9,7 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -22,6 +23,7 @@ func issue(t *testing.T, kq *client.Client, user string) string {
 }
 
 func TestAClusterWorksWhileANodeIsStopped(t *testing.T) {
+	testkit.Full(t)
 	cluster := clienttest.NewCluster(t, 3)
 	kq := cluster.Client(client.Config{})
 	token := issue(t, kq, "alice")
@@ -58,19 +60,16 @@ func TestEvenNumbersOfNodesWork(t *testing.T) {
 }
 
 func TestNoGoroutineIsLeft(t *testing.T) {
+	testkit.Full(t)
 	before := runtime.NumGoroutine()
 	t.Run("a cluster", func(t *testing.T) {
 		cluster := clienttest.NewCluster(t, 3)
 		issue(t, cluster.Client(client.Config{}), "alice")
 		cluster.Stop(0)
 	})
-	poll := time.NewTicker(10 * time.Millisecond)
-	defer poll.Stop()
-	for deadline := time.Now().Add(10 * time.Second); runtime.NumGoroutine() > before; <-poll.C {
-		if time.Now().After(deadline) {
-			stacks := make([]byte, 1<<20)
-			t.Fatalf("%d goroutines, %d before:\n%s", runtime.NumGoroutine(), before, stacks[:runtime.Stack(stacks, true)])
-		}
+	if !testkit.Within(10*time.Second, func() bool { return runtime.NumGoroutine() <= before }) {
+		stacks := make([]byte, 1<<20)
+		t.Fatalf("%d goroutines, %d before:\n%s", runtime.NumGoroutine(), before, stacks[:runtime.Stack(stacks, true)])
 	}
 }
 
@@ -92,6 +91,7 @@ func TestAClusterHasItsSettings(t *testing.T) {
 }
 
 func TestAdvanceExpiresTokens(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	cluster := clienttest.NewWith(t, clienttest.Settings{Nodes: 3, NoLeases: true})
 	kq := cluster.Client(client.Config{})

@@ -99,6 +99,7 @@ func TestARevocationListsTheAPITokensThatItCreated(t *testing.T) {
 // If the answer is lost, the client repeats the request, and so learns whether the token was revoked. If a token has revoked
 // itself, the second request is refused.
 func TestARevocationIsRepeatedIfItsAnswerIsLost(t *testing.T) {
+	t.Parallel()
 	id, text, _ := identity.NewAPIToken()
 	for _, c := range []struct {
 		name, id string

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/audit"
 	"github.com/keyquorum/keyquorum/internal/auditfile"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
@@ -135,13 +136,14 @@ func TestAuditVerifyNamesTheFirstWrongRecord(t *testing.T) {
 }
 
 func TestAuditVerifyComparesWithTheMajority(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	k := keepers(t, history(9), history(5), history(9))
 	for _, m := range k[0].members {
 		wants(t, at(t, m.GetRpcAddress()).must(0, "audit", "verify", filesOf(t, history(9))).out, "good: ")
 		wants(t, at(t, m.GetRpcAddress()).must(1, "audit", "verify", filesOf(t, history(5))).out, "bad: audit record 5 ")
 	}
-	k[0].members[2].RpcAddress = strings.TrimPrefix(nobody(t), "http://")
+	k[0].members[2].RpcAddress = strings.TrimPrefix(nobody(), "http://")
 	wants(t, at(t, k[0].members[0].GetRpcAddress()).must(3, "audit", "verify", filesOf(t, history(9))).errors,
 		"no majority of the members agrees on audit record 8; n1: ", "; n2: ", "; n3: ", "connection refused")
 }
@@ -160,7 +162,7 @@ func TestAuditVerifyWaitsForTheLastRecordsOfTheMembers(t *testing.T) {
 }
 
 func TestAuditVerifyAgainstAHeadThatTheOperatorKept(t *testing.T) {
-	files, other, alone := filesOf(t, history(9)), filesOf(t, history(3)), at(t, nobody(t))
+	files, other, alone := filesOf(t, history(9)), filesOf(t, history(3)), at(t, nobody())
 	kept := "--head=6:" + history(9)[5].Hash.String()
 	wants(t, alone.must(0, "audit", "verify", files, kept).out, "good: audit records 1 to 8\n")
 	wants(t, alone.must(1, "audit", "verify", other, kept).out, "bad: audit record 6 has another hash than the one that you kept")

@@ -152,7 +152,7 @@ func TestBenchSkipsRefreshesInAnOldFormat(t *testing.T) {
 }
 
 func TestBenchRefusesLoadsWithoutBounds(t *testing.T) {
-	sh := at(t, nobody(t))
+	sh := at(t, nobody())
 	wants(t, sh.pipe(2, "", "bench --users 1000001 --callers 1025 --duration 2m").errors,
 		"--users: use at most", "--callers: use at most", "--duration: use at most")
 	wants(t, sh.pipe(2, "", "bench --users 0 --callers 0").errors, "--users: ", "--callers: ")

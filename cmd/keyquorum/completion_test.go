@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // Each case has the words that a user has typed, and the completions of the last word.
@@ -40,6 +42,7 @@ func TestWordsAreCompleted(t *testing.T) {
 
 // The script of each shell runs the program to get the completions. Here, the program is the test's binary.
 func TestEachShellCompletes(t *testing.T) {
+	testkit.Full(t)
 	dir := t.TempDir()
 	if err := os.Symlink(executable(t), filepath.Join(dir, "keyquorum")); err != nil {
 		t.Fatal(err)
@@ -66,6 +69,9 @@ func TestEachShellCompletes(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAnUnknownShellIsRefused(t *testing.T) {
 	wants(t, (&shell{t: t}).must(2, "completion", "csh").errors, "csh", "none of bash, zsh, fish")
 }
 

@@ -11,10 +11,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/keyquorum/keyquorum/client/clienttest"
-	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // consoleUser is a browser that has opened the link of a console.
@@ -93,18 +92,13 @@ func (u *consoleUser) post(path string, form url.Values) string {
 }
 
 // await reloads a page until its text matches.
-func (u *consoleUser) await(path, pattern string) string {
+func (u *consoleUser) await(path, pattern string) (text string) {
 	u.t.Helper()
 	wanted := regexp.MustCompile(pattern)
-	for deadline := time.Now().Add(3 * time.Minute); ; {
-		text := u.get(path)
-		if wanted.MatchString(text) {
-			return text
-		}
-		if time.Now().After(deadline) || cli.Sleep(u.t.Context(), 100*time.Millisecond) != nil {
-			u.t.Fatalf("%s never had %q:\n%s", path, pattern, text)
-		}
+	if !testkit.Within(3*testkit.Timeout, func() bool { text = u.get(path); return wanted.MatchString(text) }) {
+		u.t.Fatalf("%s never had %q:\n%s", path, pattern, text)
 	}
+	return text
 }
 
 func consoleOfDev(t *testing.T) (*consoleUser, *shell) {
@@ -116,6 +110,7 @@ func consoleOfDev(t *testing.T) (*consoleUser, *shell) {
 }
 
 func TestConsoleShowsAndEndsSessions(t *testing.T) {
+	t.Parallel()
 	u, sh := consoleOfDev(t)
 	const user, label = `<i>a&d"a</i>`, `<script>alert(1)</script>`
 	sh.must(0, "issue", user, "--session", "<phone>", "--refresh", "--idle", "7d", "--label", label)
@@ -160,6 +155,7 @@ func TestConsolePlotsWhatTheNodeCounts(t *testing.T) {
 }
 
 func TestConsoleExplainsTokensAndNeverRepeatsThem(t *testing.T) {
+	t.Parallel()
 	u, sh := consoleOfDev(t)
 	tokens := strings.Fields(sh.must(0, "issue", "ada", "--session", "phone", "--refresh", "--audience", "shop",
 		"--claims", `{"plan":"<b>pro</b>"}`).out)
@@ -195,6 +191,7 @@ func TestConsoleExplainsTokensAndNeverRepeatsThem(t *testing.T) {
 }
 
 func TestConsoleWorksWithoutAQuorum(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel() // it waits for polls
 	cluster := clienttest.NewCluster(t, 3)
 	addrs, leader := cluster.Addrs(), cluster.Leader()

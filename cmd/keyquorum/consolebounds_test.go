@@ -109,6 +109,7 @@ func TestNoPageOfTheConsoleReadsInProportionToTheCluster(t *testing.T) {
 }
 
 func TestConsoleNamesTheRoleThatAPanelLacks(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == keyquorumv1connect.ClusterServiceMembersProcedure {
 			connect.NewUnaryHandlerSimple(r.URL.Path, func(context.Context, *v1.MembersRequest) (*v1.MembersResponse, error) {

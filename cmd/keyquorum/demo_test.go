@@ -8,9 +8,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func TestTheDemoPrintsAllItsSteps(t *testing.T) {
+	testkit.Full(t)
 	t.Setenv("TMPDIR", t.TempDir())
 	var out, errs bytes.Buffer
 	if code := runWith(t.Context(), []string{"demo"}, nil, &out, &errs, noEnv); code != 0 {
@@ -38,6 +41,7 @@ func TestTheDemoPrintsAllItsSteps(t *testing.T) {
 }
 
 func TestADemoThatIsInterruptedCleansUpAndSaysSo(t *testing.T) {
+	testkit.Full(t)
 	t.Setenv("TMPDIR", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())
 	out := &stopper{after: "Ada and Bob log in", stop: cancel}
@@ -67,5 +71,3 @@ func (s *stopper) Write(b []byte) (int, error) {
 	}
 	return n, err
 }
-
-func noEnv(string) (string, bool) { return "", false }

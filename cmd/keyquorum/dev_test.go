@@ -43,6 +43,7 @@ func startDev(t *testing.T) (url, curl string) {
 }
 
 func TestTheCurlCommandThatDevPrintsWorks(t *testing.T) {
+	t.Parallel()
 	url, curl := startDev(t)
 	parts := regexp.MustCompile(`^curl -s (\S+) -H '([^:]+): ([^']+)' -d '([^']+)'$`).FindStringSubmatch(curl)
 	if len(parts) != 5 || !strings.HasPrefix(parts[1], url+"/") {
@@ -99,6 +100,7 @@ func postFor(t *testing.T, url, host string) (status int, body string) {
 }
 
 func TestAWebPageCannotUseANodeWithoutTLS(t *testing.T) {
+	t.Parallel()
 	url, _ := startDev(t)
 	if status, body := postFor(t, url, "evil.example"); status != http.StatusForbidden || strings.Contains(body, "token\"") {
 		t.Errorf("dev: %d %s", status, body)

@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -22,13 +20,12 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
-	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 	"github.com/keyquorum/keyquorum/rpc/jsoncodec"
+	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
 // began is the time at which the fake cluster creates its keys and tokens.
@@ -228,72 +225,8 @@ func refusal(code connect.Code, message string, details ...proto.Message) error 
 	return e
 }
 
-// nobody returns an address where nothing listens.
-func nobody(t *testing.T) string {
-	t.Helper()
-	s := httptest.NewServer(http.NotFoundHandler())
-	s.Close()
-	return s.URL
-}
-
-// shell runs commands as a user would, with its own environment and stdin.
-type shell struct {
-	t     *testing.T
-	env   map[string]string
-	stdin string
-}
-
-// result is the result of one command.
-type result struct {
-	code        int
-	out, errors string
-}
-
-// at returns a shell whose KEYQUORUM_ADDR is addr.
-func at(t *testing.T, addr string) *shell {
-	return &shell{t: t, env: map[string]string{"KEYQUORUM_ADDR": addr}}
-}
-
-func (s *shell) run(args ...string) result {
-	s.t.Helper()
-	return s.runContext(s.t.Context(), args...)
-}
-
-func (s *shell) runContext(ctx context.Context, args ...string) result {
-	s.t.Helper()
-	var out, errors bytes.Buffer
-	code := s.session(&out, &errors).Run(ctx, &commands{}, args)
-	return result{code, out.String(), errors.String()}
-}
-
-func (s *shell) session(stdout, stderr io.Writer) *cli.Session {
-	env := func(name string) (string, bool) { v, ok := s.env[name]; return v, ok }
-	session := cli.NewSession(strings.NewReader(s.stdin), stdout, stderr, env)
-	for name, value := range s.env {
-		session.Environ = append(session.Environ, name+"="+value)
-	}
-	return session
-}
-
-// must runs a command, checks its exit code, and returns its output.
-func (s *shell) must(code int, args ...string) result {
-	s.t.Helper()
-	return s.exited(code, s.run(args...), args)
-}
-
-func (s *shell) exited(code int, r result, args []string) result {
-	s.t.Helper()
-	if r.code != code {
-		s.t.Fatalf("keyquorum %s: exit %d, want %d\nstdout: %s\nstderr: %s", strings.Join(args, " "), r.code, code, r.out, r.errors)
-	}
-	return r
-}
-
-func runWith(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env func(string) (string, bool)) int {
-	session := cli.NewSession(stdin, stdout, stderr, env)
-	session.Version = thisBuild().Version
-	return session.Run(ctx, &commands{}, args)
-}
+// nobody returns an address where nothing listens, and that no other test gets.
+func nobody() string { return "http://" + e2e.FreeAddress("127.0.0.1") }
 
 func claimsOf(t *testing.T, m map[string]any) *structpb.Struct {
 	t.Helper()
@@ -303,5 +236,3 @@ func claimsOf(t *testing.T, m map[string]any) *structpb.Struct {
 	}
 	return s
 }
-
-var wants = testkit.Contains

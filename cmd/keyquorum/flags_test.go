@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"reflect"
 	"strings"
 	"testing"
@@ -10,15 +9,6 @@ import (
 
 	"github.com/alecthomas/kong"
 )
-
-// parse reads a command line into all without running it. It returns the warnings and errors.
-func (s *shell) parse(all *commands, args ...string) string {
-	var messages strings.Builder
-	if _, _, err := s.session(io.Discard, &messages).Parse(all, args); err != nil {
-		messages.WriteString(err.Error())
-	}
-	return messages.String()
-}
 
 // modelFlag is a flag of one command.
 type modelFlag struct {
@@ -80,7 +70,6 @@ func (f modelFlag) read(env map[string]string, values ...string) (value, message
 }
 
 func TestNoRepeatedFlagLosesAValueSilently(t *testing.T) {
-	t.Parallel()
 	eachFlag(t, func(t *testing.T, f modelFlag) {
 		a, b := f.samples()
 		want := b.parsed
@@ -98,7 +87,6 @@ func TestNoRepeatedFlagLosesAValueSilently(t *testing.T) {
 }
 
 func TestEveryVariableAndKeyTakesEffectOrIsNamed(t *testing.T) {
-	t.Parallel()
 	eachFlag(t, func(t *testing.T, f modelFlag) {
 		a, b := f.samples()
 		key := strings.ReplaceAll(f.Name, "-", "_")

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // gatewayEnv keeps a gateway from lowering GOMAXPROCS for all tests.
@@ -23,7 +23,7 @@ func TestTheGatewayDeletesNoFileThatIsNotASocket(t *testing.T) {
 	if err := os.WriteFile(path, []byte("text"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	if code := runWith(ctx, []string{"gateway", "--listen", "unix:" + path}, nil, io.Discard, io.Discard, gatewayEnv); code == 0 {
 		t.Error("exit 0")
@@ -50,7 +50,7 @@ func startGateway(t *testing.T, node string) (connect func(request string) net.C
 		code <- runWith(ctx, []string{"gateway", "--listen", "unix:" + path, "--addr", node}, nil, io.Discard, &errs, gatewayEnv)
 	}()
 	connect = func(request string) (conn net.Conn) {
-		e2e.Await(t, "the gateway to listen", func() bool {
+		testkit.Await(t, "the gateway to listen", func() bool {
 			conn, err = net.Dial("unix", path)
 			return err == nil
 		})
@@ -69,6 +69,7 @@ func startGateway(t *testing.T, node string) (connect func(request string) net.C
 }
 
 func TestTheGatewayEndsAlthoughANodeDoesNotAnswer(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	node, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -87,6 +88,7 @@ func TestTheGatewayEndsAlthoughANodeDoesNotAnswer(t *testing.T) {
 
 // With all that a proxy lets through, some hundred requests would take a gigabyte while no node answers.
 func TestTheGatewayKeepsNoLongHeaders(t *testing.T) {
+	t.Parallel()
 	connect, stop := startGateway(t, "127.0.0.1:1")
 	defer stop()
 	res, err := http.ReadResponse(bufio.NewReader(connect("Cookie: "+strings.Repeat("x", 100<<10))), nil)
@@ -104,7 +106,7 @@ func TestTheGatewaysSecretMustBeASecret(t *testing.T) {
 	if err := os.WriteFile(path, []byte("a secret that all can read"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	var errs bytes.Buffer
 	if code := runWith(ctx, []string{"gateway", "--listen", "127.0.0.1:0", "--secret-file", path}, nil, io.Discard, &errs, gatewayEnv); code == 0 || !strings.Contains(errs.String(), "chmod 600") {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -57,7 +58,7 @@ func TestGatewaySettingsAreExplainedOffline(t *testing.T) {
 		{"gateway --listen 127.0.0.1:0 --max-watches 0", 2, "--max-watches"},
 		{"gateway --listen 127.0.0.1:0 --cookie-name __Host-a --cookie-domain a.example", 2, "--cookie-name"},
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), e2e.Timeout)
+		ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 		var out strings.Builder
 		code := runWith(ctx, args(c.line), nil, &out, &out, gatewayEnv)
 		if code != c.code || !strings.Contains(out.String(), c.want) {
@@ -105,7 +106,7 @@ func TestTheGatewaysFlagsHaveTheirEffect(t *testing.T) {
 --cookie-domain shop.example --cookie-path /app --cookie-same-site strict --secret-file @secret
 --cors-origin https://App.example/`), nil, io.Discard, &log, gatewayEnv)
 	}()
-	e2e.Await(t, "the gateway to be ready", func() bool {
+	testkit.Await(t, "the gateway to be ready", func() bool {
 		return runWith(ctx, args("health --addr http://"+probes), nil, io.Discard, io.Discard, noEnv) == 0
 	})
 	for url, want := range map[string]string{
@@ -123,7 +124,7 @@ func TestTheGatewaysFlagsHaveTheirEffect(t *testing.T) {
 	if err := os.WriteFile(args("@b")[0], []byte("rules: [{path: /login}]"), 0o600); err != nil {
 		t.Error(err)
 	}
-	e2e.Await(t, "a reload", func() bool { return strings.HasPrefix(askGateway(ctx, at+"/auth/login", ""), "401") })
+	testkit.Await(t, "a reload", func() bool { return strings.HasPrefix(askGateway(ctx, at+"/auth/login", ""), "401") })
 	stop()
 	exit := <-code
 	first, rest, _ := strings.Cut(log.String(), "\n")

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"flag"
 	"io"
 	"os"
 	"os/exec"
@@ -12,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func pipeIn(t *testing.T) string {
@@ -64,19 +65,12 @@ func TestMain(m *testing.M) {
 	if os.Getenv("CMD_TEST_MAIN") != "" {
 		main()
 	}
-	flag.Parse()
-	parallel := "6" // they mostly wait
-	if testing.Short() {
-		parallel = "1" // "make race" has one slow processor, on which other tests would starve nodes into elections
-	}
-	if err := flag.Set("test.parallel", parallel); err != nil {
-		panic(err)
-	}
-	os.Exit(m.Run())
+	os.Exit(testkit.RunWaiting(m))
 }
 
 // By default, the system ends a process that writes to a pipe without a reader. The demo must clean up first.
 func TestADemoWithoutAReaderCleansUp(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	read, write, err := os.Pipe()

@@ -12,15 +12,16 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
 // This is a complete rotation, as an operator does it.
 func TestKeyringIsRotatedByHand(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "keyring")
@@ -50,8 +51,8 @@ func TestKeyringIsRotatedByHand(t *testing.T) {
 	wants(t, second.must(0, "keyring", file).out, "IN FILE", "older", "primary", added)
 	next(`"keyquorum keyring drop KEYRING --master-key ` + old[1])
 	wants(t, first.must(0, "keyring", "drop", file, "--master-key", old[1]).out, "Dropped master key "+old[1])
-	n1.log.await(t, `a retired master key was dropped from the keyring"? node=n1 master_key=(`+old[1]+`)`)
-	n2.log.await(t, `a retired master key was dropped from the keyring"? node=n2 master_key=(`+old[1]+`)`)
+	n1.log.Await(t, `a retired master key was dropped from the keyring"? node=n1 master_key=(`+old[1]+`)`)
+	n2.log.Await(t, `a retired master key was dropped from the keyring"? node=n2 master_key=(`+old[1]+`)`)
 	next("nothing to do")
 	wants(t, first.must(0, "keyring", "--json").out, `"state":"RETIRED","keys":"0","holders":[]`, `"keysToRewrap":"0"`)
 	awaitVerdict(t, second, token, 0)
@@ -107,7 +108,7 @@ func TestKeyringCommandsSayWhatIsMissing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wants(t, at(t, nobody(t)).must(3, "keyring", "drop", file, "--master-key", fmt.Sprint(ring.IDs()[0])).errors, "connection refused")
+	wants(t, at(t, nobody()).must(3, "keyring", "drop", file, "--master-key", fmt.Sprint(ring.IDs()[0])).errors, "connection refused")
 	if after, _ := os.ReadFile(file); !bytes.Equal(before, after) {
 		t.Error("a key was dropped, but no node said that it is retired")
 	}
@@ -116,6 +117,7 @@ func TestKeyringCommandsSayWhatIsMissing(t *testing.T) {
 
 // If a command prints the keyring, a node waits for that command when it starts. Later, the node works without it.
 func TestNodeWithAKeyringFromACommand(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	file, away := filepath.Join(dir, "keyring"), filepath.Join(dir, "away")
@@ -134,36 +136,34 @@ func TestNodeWithAKeyringFromACommand(t *testing.T) {
 	wants(t, here.must(1, "keyring", "rotate", spec).errors, "this program cannot change it")
 	move(file, away)
 	ctx, stop := context.WithCancel(t.Context())
-	n := &served{log: newLines(), stop: stop, exit: make(chan int, 1)}
+	n := &served{log: new(testkit.Log), stop: stop, exit: make(chan int, 1)}
 	args := []string{
 		"serve", "--insecure", "--name", "n1", "--data-dir", filepath.Join(dir, "n1"), "--keyring", spec, "--keyring-interval", "1s",
 		"--listen", "127.0.0.1:0", "--raft-listen", "127.0.0.1:0", "--gossip-listen", "127.0.0.1:0", "--probe-listen", "127.0.0.1:0",
 	}
-	none := func(string) (string, bool) { return "", false }
-	go func() { n.exit <- runWith(ctx, args, strings.NewReader(""), new(bytes.Buffer), n.log, none) }()
+	go func() { n.exit <- runWith(ctx, args, strings.NewReader(""), new(bytes.Buffer), n.log, noEnv) }()
 	t.Cleanup(func() { n.end(t) })
-	n.log.await(t, `waiting_for="the provider of the master keyring".*(No such file)`)
+	n.log.Await(t, `waiting_for="the provider of the master keyring".*(No such file)`)
 	move(away, file)
-	found := n.log.await(t, `"?keyquorum starts"? .* rpc=(\S+) .* probes=(\S+)`)
-	sh := at(t, found[0])
+	found := n.log.Await(t, `"?keyquorum starts"? .* rpc=(\S+) .* probes=(\S+)`)
+	sh := at(t, found[1])
 	sh.must(0, "init", "--wait", "20s")
 	token := strings.TrimSpace(sh.must(0, "issue", "ada").out)
 
 	move(file, away)
-	n.log.await(t, `(the loaded one stays in use).*No such file`)
+	n.log.Await(t, `(the loaded one stays in use).*No such file`)
 	awaitVerdict(t, sh, token, 0)
 	sh.must(0, "issue", "bob")
-	wants(t, at(t, found[1]).must(0, "health").out, "ok")
-	wants(t, get(t, found[1]+"/metrics"), "keyquorum_keyring_provider_up 0")
+	wants(t, at(t, found[2]).must(0, "health").out, "ok")
+	wants(t, get(t, found[2]+"/metrics"), "keyquorum_keyring_provider_up 0")
 	count := func() int { b, _ := os.ReadFile(looks); return len(b) }
-	for asked := count(); count() < asked+3; { // the command runs at least two more times; the fault must be logged once
-		<-time.After(50 * time.Millisecond)
-	}
+	asked := count()
+	testkit.Await(t, "the command to run two more times", func() bool { return count() >= asked+3 })
 	if said := strings.Count(fmt.Sprint(n.log), "the loaded one stays in use"); said != 1 {
 		t.Errorf("it was logged %d times, want 1", said)
 	}
 	move(away, file)
-	n.log.await(t, `(the master keyring can be reloaded again)`)
+	n.log.Await(t, `(the master keyring can be reloaded again)`)
 	wants(t, sh.must(0, "keyring", "rotate", file, "--wait").out, "All keys are sealed under master key")
 	awaitVerdict(t, sh, token, 0)
 }

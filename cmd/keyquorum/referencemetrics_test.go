@@ -20,20 +20,23 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // The page lists what a real node with TLS and a real gateway serve.
 func TestReferenceOfMetricsIsCurrent(t *testing.T) {
+	if !*writeReference {
+		testkit.Full(t)
+	}
 	t.Parallel()
 	node, operator := referenceNode(t)
-	log, ended := newLines(), make(chan int)
+	log, ended := new(testkit.Log), make(chan int)
 	go func() {
 		args := []string{"gateway", "--listen", "127.0.0.1:0", "--addr", node.rpc}
 		ended <- runWith(t.Context(), args, nil, io.Discard, log, gatewayEnv)
 	}()
 	t.Cleanup(func() { <-ended })
-	gateway := log.await(t, `the gateway answers" at=(\S+)`)[0]
+	gateway := log.Await(t, `the gateway answers" at=(\S+)`)[1]
 
 	page := newReferencePage("Metrics", "[Monitoring](../operating/monitoring.md) explains how to collect them. "+
 		"Nodes and gateways also serve the standard `go_*` and `process_*` metrics.")
@@ -46,7 +49,7 @@ func TestReferenceOfMetricsIsCurrent(t *testing.T) {
 
 	// settings.md takes the cluster's defaults from the help.
 	var settings result
-	e2e.Await(t, "the settings", func() bool { settings = operator.run("settings"); return settings.code == 0 })
+	testkit.Await(t, "the settings", func() bool { settings = operator.run("settings"); return settings.code == 0 })
 	for line := range strings.Lines(settings.out) {
 		wants(t, new(admin.Settings).Help(), strings.TrimSpace(line)+": ")
 	}
@@ -79,7 +82,7 @@ func awaitMetrics(t *testing.T, address string, sources ...string) (served map[s
 	missing := metricsNamedIn(t, sources)
 	named := slices.Clone(missing)
 	var err error
-	if !e2e.Within(e2e.Timeout, func() bool {
+	if !testkit.Within(testkit.Timeout, func() bool {
 		served, err = scrapeFamilies(address)
 		missing = slices.DeleteFunc(slices.Clone(named), func(name string) bool { return served[name] != nil })
 		return err == nil && len(missing) == 0

@@ -14,14 +14,8 @@ import (
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
-// pipe runs a command line with a text on stdin, and checks its exit code.
-func (s *shell) pipe(code int, stdin, line string) result {
-	s.t.Helper()
-	s.stdin = stdin
-	return s.must(code, strings.Fields(line)...)
-}
-
 func TestRefreshTakesATokenAsItIsPasted(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	tokens := sh.pipe(0, "", "issue kqr_ada --refresh --idle 7d --max 2w").out
 	access, refresh, _ := strings.Cut(strings.TrimSpace(tokens), "\n")
@@ -44,6 +38,7 @@ func TestRefreshTakesATokenAsItIsPasted(t *testing.T) {
 }
 
 func TestSetClaimsEndsAccessTokensAndKeepsTheLogin(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	tokens := sh.pipe(0, `{"role":"admin"}`, "issue ada --refresh --audience shop --label Firefox --claims -").out
 	plain := sh.pipe(0, "", "issue ada --label Terminal").out
@@ -57,6 +52,7 @@ func TestSetClaimsEndsAccessTokensAndKeepsTheLogin(t *testing.T) {
 }
 
 func TestRevokeExceptKeepsOneSession(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	for kept, flag := range map[string]string{"phone": "--except phone", "": "--except-unnamed"} {
 		tokens := map[string]string{}
@@ -69,6 +65,7 @@ func TestRevokeExceptKeepsOneSession(t *testing.T) {
 }
 
 func TestRevokeExceptRefusesAnUnknownSession(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	tokens := sh.pipe(0, "", "issue ada --refresh --session phone --label Pixel").out
 	sh.pipe(0, "", "set-claims ada --claims {}") // a dormant session counts too
@@ -84,6 +81,7 @@ func TestRevokeExceptRefusesAnUnknownSession(t *testing.T) {
 }
 
 func TestRevokeExceptWorksWithoutTheRoleViewer(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	node, err := url.Parse(sh.env["KEYQUORUM_ADDR"])
 	if err != nil {
@@ -103,7 +101,7 @@ func TestRevokeExceptWorksWithoutTheRoleViewer(t *testing.T) {
 }
 
 func TestUnclearRequestsAboutSessionsAreNotSent(t *testing.T) {
-	sh := at(t, nobody(t))
+	sh := at(t, nobody())
 	for line, told := range map[string]string{
 		"issue ada --max 7d":                                 "add --refresh",
 		"revoke ada --except=":                               "--except-unnamed",
@@ -123,6 +121,7 @@ func TestUnclearRequestsAboutSessionsAreNotSent(t *testing.T) {
 }
 
 func TestTheLimitsOfSessionsAreStoredAndShown(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	wants(t, sh.pipe(0, "", "settings").out, "max-session=720h\n", "sessions-per-user=1000\n")
 	day := time.Now().AddDate(0, 0, 5).Format(time.DateOnly)

@@ -10,59 +10,16 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
-
-// lines is a stderr that can be read while it is written.
-type lines struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-	more chan struct{}
-}
-
-func newLines() *lines { return &lines{more: make(chan struct{}, 1)} }
-
-func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	select {
-	case l.more <- struct{}{}:
-	default:
-	}
-	return l.text.Write(b)
-}
-
-func (l *lines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
-
-// await waits until the log matches the pattern, and returns the text of the pattern's groups.
-func (l *lines) await(t *testing.T, pattern string) []string {
-	t.Helper()
-	want := regexp.MustCompile(pattern)
-	deadline := time.After(20 * time.Second)
-	for {
-		if found := want.FindStringSubmatch(l.String()); found != nil {
-			return found[1:]
-		}
-		select {
-		case <-l.more:
-		case <-deadline:
-			t.Fatalf("no line matches %s in\n%s", pattern, l)
-		}
-	}
-}
 
 // served is a "keyquorum serve" in this process.
 type served struct {
 	rpc, gossip, probes string
-	log                 *lines
+	log                 *testkit.Log
 	stop                context.CancelFunc
 	exit                chan int
 }
@@ -71,7 +28,7 @@ type served struct {
 func serveNode(t *testing.T, dir, name string, more ...string) *served {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
-	n := &served{log: newLines(), stop: stop, exit: make(chan int, 1)}
+	n := &served{log: new(testkit.Log), stop: stop, exit: make(chan int, 1)}
 	args := append([]string{
 		"serve", "--insecure", "--name", name, "--data-dir", filepath.Join(dir, name), "--keyring", filepath.Join(dir, "keyring"),
 		"--listen", "127.0.0.1:0", "--raft-listen", "127.0.0.1:0", "--gossip-listen", "127.0.0.1:0", "--probe-listen", "127.0.0.1:0",
@@ -79,8 +36,8 @@ func serveNode(t *testing.T, dir, name string, more ...string) *served {
 	env := func(string) (string, bool) { return "", false }
 	go func() { n.exit <- runWith(ctx, args, strings.NewReader(""), new(bytes.Buffer), n.log, env) }()
 	t.Cleanup(func() { n.end(t) })
-	found := n.log.await(t, `"?keyquorum starts"? name=`+name+` id=\S+ version=\S+ rpc=(\S+) raft=\S+ gossip=(\S+) data_dir=\S+ probes=(\S+)`)
-	n.rpc, n.gossip, n.probes = found[0], found[1], found[2]
+	found := n.log.Await(t, `"?keyquorum starts"? name=`+name+` id=\S+ version=\S+ rpc=(\S+) raft=\S+ gossip=(\S+) data_dir=\S+ probes=(\S+)`)
+	n.rpc, n.gossip, n.probes = found[1], found[2], found[3]
 	return n
 }
 
@@ -97,12 +54,13 @@ func (n *served) end(t *testing.T) {
 		if code != 0 {
 			t.Errorf("a stopped node has the exit code %d, want 0:\n%s", code, n.log)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(testkit.Timeout):
 		t.Errorf("a stopped node still runs:\n%s", n.log)
 	}
 }
 
 func TestThreeNodesByHand(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	here := &shell{t: t}
@@ -135,7 +93,7 @@ func TestThreeNodesByHand(t *testing.T) {
 	wants(t, first.answered(1, "settings", "max-staleness=10s").errors, "settings.maxStaleness: is set when the cluster is founded")
 
 	roles := regexp.MustCompile(`(?m)^n[123]    (leader|voter) `)
-	awaitThat(t, func() bool { // any of them can lead by now
+	testkit.Await(t, "one leader and two voters", func() bool { // any of them can lead by now
 		r := first.run("status")
 		rows := strings.Join(roles.FindAllString(r.out, -1), "")
 		return r.code == 0 && strings.Count(rows, "leader") == 1 && strings.Count(rows, "voter") == 2 &&
@@ -157,21 +115,10 @@ func TestThreeNodesByHand(t *testing.T) {
 	wants(t, at(t, n1.probes).must(3, "health").errors, "connection refused")
 }
 
-// answered is must for a cluster of several nodes, in which a busy machine causes elections: it repeats a command that
-// got no answer.
-func (s *shell) answered(code int, args ...string) (r result) {
-	s.t.Helper()
-	for end := time.Now().Add(20 * time.Second); ; <-time.After(cli.RetryPause) {
-		if r = s.run(args...); r.code != 3 || time.Now().After(end) {
-			return s.exited(code, r, args)
-		}
-	}
-}
-
 // awaitStatus runs "status" until it has the exit code and contains all texts.
 func awaitStatus(t *testing.T, sh *shell, code int, texts ...string) {
 	t.Helper()
-	awaitThat(t, func() bool {
+	testkit.Await(t, fmt.Sprintf("a status with %q", texts), func() bool {
 		r := sh.run("status")
 		return r.code == code && !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(r.out, text) })
 	})
@@ -179,26 +126,13 @@ func awaitStatus(t *testing.T, sh *shell, code int, texts ...string) {
 
 func awaitVerdict(t *testing.T, sh *shell, token string, code int) {
 	t.Helper()
-	awaitThat(t, func() bool { return sh.run("verify", token).code == code })
+	testkit.Await(t, "the verdict", func() bool { return sh.run("verify", token).code == code })
 }
 
 // awaitLine repeats a command until it prints the text.
 func awaitLine(t *testing.T, sh *shell, text string, args ...string) {
 	t.Helper()
-	awaitThat(t, func() bool { r := sh.run(args...); return strings.Contains(r.out+r.errors, text) })
-}
-
-func awaitThat(t *testing.T, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.After(20 * time.Second); !ok(); {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatal("the condition is still false after 20 s")
-		}
-	}
+	testkit.Await(t, text, func() bool { r := sh.run(args...); return strings.Contains(r.out+r.errors, text) })
 }
 
 func TestServeReportsAllErrorsAtOnce(t *testing.T) {
@@ -219,6 +153,7 @@ func TestServeReportsAllErrorsAtOnce(t *testing.T) {
 }
 
 func TestAClusterOverAWANHasALongerMaxStaleness(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	(&shell{t: t}).must(0, "keyring", "init", filepath.Join(dir, "keyring"))
@@ -230,12 +165,13 @@ func TestAClusterOverAWANHasALongerMaxStaleness(t *testing.T) {
 }
 
 func TestANodeStartsWhileItsNameCannotBeLookedUp(t *testing.T) {
+	testkit.Full(t)
 	t.Parallel()
 	dir := t.TempDir()
 	(&shell{t: t}).must(0, "keyring", "init", filepath.Join(dir, "keyring"))
 	for _, start := range []string{"first", "as a member"} {
 		n1 := serveNode(t, dir, "n1", "--advertise", "n1.invalid")
-		n1.log.await(t, "own name cannot be looked up.*advertise=(n1.invalid)")
+		n1.log.Await(t, "own name cannot be looked up.*advertise=(n1.invalid)")
 		at(t, n1.rpc).must(0, "init", "--wait", "20s")
 		wants(t, at(t, n1.probes).must(0, "health").out, "ok")
 		if n1.end(t); t.Failed() {
@@ -249,14 +185,14 @@ func TestServeWaitsForTheNameThatItListensAt(t *testing.T) {
 	(&shell{t: t}).must(0, "keyring", "init", filepath.Join(dir, "keyring"))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	log, exit := newLines(), make(chan int, 1)
+	log, exit := new(testkit.Log), make(chan int, 1)
 	go func() {
 		exit <- runWith(ctx, []string{
 			"serve", "--insecure", "--name", "n1", "--data-dir", filepath.Join(dir, "n1"), "--keyring", filepath.Join(dir, "keyring"),
 			"--listen", "127.0.0.1:0", "--raft-listen", "n1.invalid:0", "--gossip-listen", "127.0.0.1:0",
 		}, nil, new(bytes.Buffer), log, noEnv)
 	}()
-	log.await(t, "waiting_for=.DNS.*lookup (n1.invalid)")
+	log.Await(t, "waiting_for=.DNS.*lookup (n1.invalid)")
 	stop()
 	<-exit
 }

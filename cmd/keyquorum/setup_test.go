@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // Only the owner can read secret files that setup writes. The nodes' folders do not have the CA's key.
@@ -175,9 +176,7 @@ func TestSetupAddsAndReplacesNodes(t *testing.T) {
 }
 
 func TestGitIgnoresTheFilesOfSetup(t *testing.T) {
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip("git is not installed")
-	}
+	testkit.Program(t, "git")
 	repository := t.TempDir()
 	git := func(args ...string) string {
 		t.Helper()

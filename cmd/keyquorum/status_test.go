@@ -21,7 +21,7 @@ func TestStatusAsksEachMember(t *testing.T) {
 	members := []*v1.Member{
 		{NodeId: "id-1", Name: "n1", Role: v1.Member_VOTER, RpcAddress: hostPort(one), Region: "eu"},
 		{NodeId: "id-2", Name: "n2", Role: v1.Member_VOTER, RpcAddress: hostPort(two)},
-		{NodeId: "id-3", Name: "n3", Role: v1.Member_NON_VOTER, RpcAddress: strings.TrimPrefix(nobody(t), "http://")},
+		{NodeId: "id-3", Name: "n3", Role: v1.Member_NON_VOTER, RpcAddress: strings.TrimPrefix(nobody(), "http://")},
 		{NodeId: "id-4", Name: "n4", Role: v1.Member_NON_VOTER, Replica: true, RpcAddress: hostPort(other)},
 	}
 	clock := &v1.Clock{Known: true, Time: timestamppb.New(began), Offset: durationpb.New(-3 * time.Millisecond)}
@@ -72,7 +72,7 @@ func fakeCluster(t *testing.T, led bool, members ...*v1.Member) string {
 	for i, m := range members {
 		m.NodeId = fmt.Sprintf("id-%d", len(members)-i) // not in the order of the names
 		if m.GetRpcAddress() == "down" {
-			m.RpcAddress = strings.TrimPrefix(nobody(t), "http://")
+			m.RpcAddress = strings.TrimPrefix(nobody(), "http://")
 			continue
 		}
 		nodes[i] = &fakeNode{}

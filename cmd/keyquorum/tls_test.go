@@ -137,7 +137,7 @@ func TestEachConnectionErrorNamesTheNextStep(t *testing.T) {
 		"token ahead":         {unavailable(v1.Unavailable_TOKEN_AHEAD), nil, "unavailable: why", "try again, or try another node with --addr"},
 		"refused by one node": {unavailable(v1.Unavailable_UNSPECIFIED), nil, "unavailable: why", ""}, // for example a removal that would cost the quorum
 
-		"nobody there":                         {nobody(t), nil, "unavailable: dial tcp", "check that a node runs at that address"},
+		"nobody there":                         {nobody(), nil, "unavailable: dial tcp", "check that a node runs at that address"},
 		"a node with TLS, a client without":    {secured, nil, "unavailable: the node speaks TLS", "set --tls-ca to that CA"},
 		"a node without TLS, a client with it": {plain, ca, "unavailable: the node speaks plain HTTP", ""},
 		"another host's":                       {elsewhere, ca, "unavailable: the node's certificate is not accepted: it is not for 127.0.0.1", "use a host name in --addr that the node's certificate has"},
@@ -156,7 +156,7 @@ func TestEachConnectionErrorNamesTheNextStep(t *testing.T) {
 		"broken":   {fails(connect.CodeInternal), nil, "internal error: why", "the node's log has details"},
 		"late":     {fails(connect.CodeDeadlineExceeded), nil, "out of time: ", "allow more time with --timeout"},
 	} {
-		for _, addresses := range []string{c.address, c.address + "," + nobody(t)} {
+		for _, addresses := range []string{c.address, c.address + "," + nobody()} {
 			sh := at(t, addresses)
 			told := sh.run(append([]string{"issue", "alice"}, c.flags...)...).errors
 			if c.address != addresses && !strings.Contains(c.first, "why") {

@@ -24,6 +24,7 @@ func atDev(t *testing.T) *shell {
 }
 
 func TestEveryNamedSessionCounts(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	tokens := map[string]string{}
 	for _, session := range []string{"phone", "laptop", "tv"} {
@@ -45,6 +46,7 @@ func TestEveryNamedSessionCounts(t *testing.T) {
 }
 
 func TestPastedAndSavedInputIsUnderstood(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	claims := settingsIn(t, fromPowerShell(`{"city": "Köln"}`+"\n"))
 	token := strings.TrimSpace(sh.must(0, "issue", "ada", "--claims", "@"+claims).out)
@@ -87,11 +89,12 @@ func TestSettingsFilesAsPeopleSaveThem(t *testing.T) {
 }
 
 func TestAnAPITokenDoesNotGetTheLifetimeOfUsersTokens(t *testing.T) {
-	r := at(t, nobody(t)).must(2, "api-token", "create", "--role=issuer", "--config", settingsIn(t, "ttl: 5m"))
+	r := at(t, nobody()).must(2, "api-token", "create", "--role=issuer", "--config", settingsIn(t, "ttl: 5m"))
 	wants(t, r.errors, ":1: ttl: ignored", "missing flags: --ttl")
 }
 
 func TestClusterSettingsAsPeopleTypeThem(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	r := sh.must(0, "settings", "leases=off", "auditIssued=False", "MAX_TTL=30d", "mode=Strict", "wanted-voters=3",
 		"issuer=shop\r", "forget-after=1h", "forget-after=never")
@@ -157,6 +160,7 @@ func TestFlagsWithoutAnEffectGetAWarning(t *testing.T) {
 }
 
 func TestTheNodesNotesAreShownBesideTheResult(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	r := sh.must(0, "issue", "ada", "--claims", `{"a":"`+strings.Repeat("x", 3000)+`"}`)
 	wants(t, r.errors, "warning: ", "cookie")
@@ -180,6 +184,7 @@ func TestHealthWarnsOfTLSFlagsWithPlainHTTP(t *testing.T) {
 }
 
 func TestAnAPITokenIsNotRevokedAsAUser(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	apiToken := strings.TrimSpace(sh.must(0, "api-token", "create", "--role=verifier", "--ttl=1d").out)
 	for _, text := range []string{apiToken, "Bearer " + apiToken} {
@@ -195,6 +200,7 @@ func TestAnAPITokenIsNotRevokedAsAUser(t *testing.T) {
 }
 
 func TestWildcardsInLimitsGetAWarning(t *testing.T) {
+	t.Parallel()
 	sh := atDev(t)
 	for _, flag := range []string{"--user", "--user-prefix", "--audience"} {
 		for value, want := range map[string]bool{"shop-*": true, "shop-": false} {

@@ -49,6 +49,7 @@ func (r *rig) contains(text string, parts ...string) {
 }
 
 func TestGuests(t *testing.T) {
+	t.Parallel()
 	r := start(t, siteRules, from(gateway.FromPath, gateway.FromRequest))
 	ada := "session=" + r.issue("shop", "ada", nil)
 	isGuest := func(page, cookie string) {
@@ -79,6 +80,7 @@ func TestGuests(t *testing.T) {
 }
 
 func TestOnlyTheConfiguredSourcesCount(t *testing.T) {
+	t.Parallel()
 	urls := []gateway.URLSource{gateway.FromPath, gateway.FromForwardedURI, gateway.FromOriginalURL}
 	for i, methodFrom := range []gateway.MethodSource{"request", "x-forwarded-method", "x-original-method"} {
 		r := start(t, siteRules, from(urls[i], methodFrom))
@@ -104,6 +106,7 @@ func TestOnlyTheConfiguredSourcesCount(t *testing.T) {
 }
 
 func TestRulesAreNotSkippedBehindIngressNginx(t *testing.T) {
+	t.Parallel()
 	for source, want := range map[gateway.URLSource]int{
 		"": 403, gateway.FromOriginalURL: 403, gateway.FromPath: 503, gateway.FromForwardedURI: 503,
 	} {
@@ -117,6 +120,7 @@ func TestRulesAreNotSkippedBehindIngressNginx(t *testing.T) {
 }
 
 func TestTheLogExplainsEach403(t *testing.T) {
+	t.Parallel()
 	r := start(t, siteRules, from(gateway.FromPath, gateway.FromRequest))
 	ada := "session=" + r.issue("shop", "ada", map[string]string{"role": "private-value"})
 	for range 100 {
@@ -134,6 +138,7 @@ func TestTheLogExplainsEach403(t *testing.T) {
 }
 
 func TestCORS(t *testing.T) {
+	t.Parallel()
 	r := start(t, siteRules, from(gateway.FromPath, gateway.FromRequest))
 	preflight := []string{
 		"Origin", origin, "Access-Control-Request-Method", "PUT", "Access-Control-Request-Headers", "content-type",
@@ -172,6 +177,7 @@ func FuzzParseOrigin(f *testing.F) {
 }
 
 func TestNoRequestFailsDuringReloads(t *testing.T) {
+	t.Parallel()
 	r := start(t, shopRules)
 	ada := "Bearer " + r.issue("shop", "ada", nil)
 	var requests sync.WaitGroup

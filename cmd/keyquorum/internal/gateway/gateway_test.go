@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -97,6 +99,7 @@ func (r *rig) ask(method, url, body string, header ...string) *httptest.Response
 }
 
 func TestAProxyIsToldWhetherTheTokenIsValid(t *testing.T) {
+	t.Parallel()
 	r := start(t, "")
 	token := r.issue("shop", "ada 100%\u00e9", nil)
 	bearer := "Bearer " + token
@@ -167,6 +170,7 @@ rules:
 `
 
 func TestRulesAreForHostsAndPaths(t *testing.T) {
+	t.Parallel()
 	r := start(t, shopRules)
 	user := "Bearer " + r.issue("shop", "ada", map[string]any{"plan": map[string]int{"id": 7}, "role": "user"})
 	admin := "Bearer " + r.issue("shop", "bob", map[string]any{"role": []string{"user", "admin"}})
@@ -275,6 +279,7 @@ func TestManyHostsNeedFewClients(t *testing.T) {
 }
 
 func TestFrameworksCanIntrospectAndRevoke(t *testing.T) {
+	t.Parallel()
 	r := start(t, shopRules)
 	token := r.issue("shop", "ada", map[string]any{"scope": "read", "active": false})
 	issued, err := r.nodes.Issue(t.Context(), &v1.IssueRequest{User: "ada", Audience: []string{"shop", "bank"}})
@@ -343,6 +348,7 @@ func TestFrameworksCanIntrospectAndRevoke(t *testing.T) {
 }
 
 func TestATokenWithoutAudienceStaysActive(t *testing.T) {
+	t.Parallel()
 	r := start(t, shopRules, func(c *gateway.Config) { c.Client.Audience = "" })
 	token := r.issue("", "ada", nil)
 	for range 20 {
@@ -355,6 +361,7 @@ func TestATokenWithoutAudienceStaysActive(t *testing.T) {
 
 // With DNS rebinding, a web page's name points to this machine, and the browser sends that name as the host.
 func TestWebPagesCannotReadWhatIsForThisMachine(t *testing.T) {
+	t.Parallel()
 	r := start(t, "")
 	for host, want := range map[string]int{"evil.example:7480": 403, "127.0.0.1:7480": 200, "[::1]:7480": 200, "localhost": 200} {
 		for _, path := range []string{"/metrics", "/readyz", "/.well-known/oauth-authorization-server"} {
@@ -378,3 +385,5 @@ func BenchmarkAuth(b *testing.B) {
 		}
 	}
 }
+
+func TestMain(m *testing.M) { os.Exit(testkit.RunWaiting(m)) }

@@ -16,6 +16,7 @@ import (
 )
 
 func TestACertificateCountsAsExpiringUntilItIsRenewed(t *testing.T) {
+	t.Parallel()
 	ca := certstest.New(t)
 	own := ca.Client(t, "gateway", identity.Verifier)
 	nodes, err := rpcclient.New([]string{"127.0.0.1:1"}, // it never connects

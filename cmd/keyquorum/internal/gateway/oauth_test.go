@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // post sends a token to an OAuth endpoint, and returns the status and the body.
@@ -19,6 +20,7 @@ func (r *rig) post(url, token string) string {
 }
 
 func TestIntrospectionIsForOneAudienceAndKeepsClaims(t *testing.T) {
+	t.Parallel()
 	r := start(t, shopRules)
 	shop, bank := r.issue("shop", "7", map[string]string{"username": "ada"}), r.issue("bank", "eve", nil)
 	r.contains(r.post("/introspect", shop), `"active":true`, `"username":"ada"`, `"sub":"7"`)
@@ -37,6 +39,7 @@ func TestIntrospectionIsForOneAudienceAndKeepsClaims(t *testing.T) {
 }
 
 func TestErrorsThatLastAreNotRetryable(t *testing.T) {
+	t.Parallel()
 	for code, want := range map[string]string{
 		"permission_denied": `403 {"error":"unauthorized_client"`, "unauthenticated": `500 {"error":"server_error"`,
 	} {
@@ -63,6 +66,7 @@ const systemPython = "/usr/bin/python3"
 
 func needAuthlib(t *testing.T) {
 	t.Helper()
+	testkit.Full(t)
 	err := exec.CommandContext(t.Context(), systemPython, "-c", "import authlib, requests").Run()
 	if err != nil && os.Getenv("CI") != "true" {
 		t.Skip("needs python3-authlib and python3-requests")
@@ -70,6 +74,7 @@ func needAuthlib(t *testing.T) {
 }
 
 func TestAuthlibAcceptsTheMetadata(t *testing.T) {
+	t.Parallel()
 	python := func(code string) *exec.Cmd { return exec.CommandContext(t.Context(), systemPython, "-c", code) }
 	needAuthlib(t)
 	for host, issuer := range map[string]string{"localhost:7480": "", "gateway:7480": "https://auth.example/"} {

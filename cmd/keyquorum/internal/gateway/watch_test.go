@@ -9,7 +9,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway"
-	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // watch opens a watch at a server of its own, and reads the first event.
@@ -19,7 +19,7 @@ func (r *rig) watch(token string) io.ReadCloser {
 	r.Cleanup(server.Close)
 	req, _ := http.NewRequestWithContext(r.Context(), http.MethodGet, server.URL+"/watch", nil)
 	req.Header.Set("Cookie", "theme=dark; session="+token)
-	res, err := (&http.Client{Timeout: e2e.Timeout}).Do(req)
+	res, err := (&http.Client{Timeout: testkit.Timeout}).Do(req)
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -82,6 +82,6 @@ func TestWatchesAreLimited(t *testing.T) {
 	r.watch(bob)
 	r.contains(dump(r.ask("GET", "/watch", "", "Cookie", "session="+bob)), "429 ", "--max-watches")
 	_ = last.Close()
-	e2e.Await(t, "a free place", func() bool { return strings.Contains(r.metrics(), "_watches 100\n") })
+	testkit.Await(t, "a free place", func() bool { return strings.Contains(r.metrics(), "_watches 100\n") })
 	r.watch(ada)
 }

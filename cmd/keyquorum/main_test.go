@@ -60,6 +60,7 @@ func TestExitCodesDistinguishRefusalsFromMissingAnswers(t *testing.T) {
 
 // If the outcome of a write is unknown, the error names the command that shows whether it was done.
 func TestAnUnknownOutcomeNamesTheCommandToCheckWith(t *testing.T) {
+	t.Parallel()
 	s := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	t.Cleanup(s.Close)
 	for line, look := range map[string]string{
@@ -126,14 +127,14 @@ func TestAnAnswerWithAnInvalidTimeIsExitCode3(t *testing.T) {
 }
 
 func TestUnreachableNodesAreAllNamed(t *testing.T) {
-	one, two := nobody(t), nobody(t)
+	one, two := nobody(), nobody()
 	r := at(t, one+","+two).must(3, "issue", "alice")
 	wants(t, r.errors, "unavailable", "connection refused", one, two)
 }
 
 func TestTheNextAddressIsTried(t *testing.T) {
 	sh := &shell{t: t}
-	sh.must(0, "issue", "alice", "--addr", nobody(t), "--addr", (&fakeNode{}).serve(t))
+	sh.must(0, "issue", "alice", "--addr", nobody(), "--addr", (&fakeNode{}).serve(t))
 }
 
 func TestAnInterruptedCommandEnds(t *testing.T) {
@@ -147,7 +148,7 @@ func TestAnInterruptedCommandEnds(t *testing.T) {
 
 func TestATokenIsNotRepeatedInErrors(t *testing.T) {
 	n := &fakeNode{fail: refusal(connect.CodeUnavailable, "this node is behind")}
-	for _, address := range []string{n.serve(t), nobody(t)} {
+	for _, address := range []string{n.serve(t), nobody()} {
 		r := at(t, address).must(3, "verify", "secret-token")
 		if strings.Contains(r.out+r.errors, "secret-token") {
 			t.Error(r)
