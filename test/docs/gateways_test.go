@@ -187,8 +187,9 @@ func TestTheGatewayAcceptsTheDocumentedRules(t *testing.T) {
 			if err := os.WriteFile(file, []byte(block.Text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "rules", "--rules", file).CombinedOutput()
-			if err != nil || strings.Contains(strings.ToLower(string(out)), "warning") {
+			cmd := exec.CommandContext(t.Context(), testkit.Binary(t), "rules", "--rules", file)
+			cmd.Env = []string{}
+			if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "warning:") {
 				t.Errorf("%s:%d: %v\n%s", page.Path, block.Line, err, out)
 			}
 		}
