@@ -180,8 +180,13 @@ chaos: chaos-image $(if $(upgrading),chaos-builds) ## Break a cluster in contain
 	$(await_chaos); exit $$status
 
 .PHONY: browser-test
-browser-test: ## Use the console, the example, a site with subdomains and a chaos report in BROWSER; needs nginx and python3
-	KEYQUORUM_BROWSER='$(BROWSER)' $(GO) test -count=1 -timeout 10m -v ./test/browser
+browser-test: $(GOLANGCI) ## Use the console, the example, a site with subdomains and a chaos report in BROWSER; needs nginx and python3
+	cd test/browser && $(GO) mod tidy -diff && KEYQUORUM_TESTS=full $(GO) test -vet off -count 1 -timeout 10m -v -browser '$(BROWSER)' && \
+	  $(GOLANGCI) run --allow-parallel-runners .
+
+.PHONY: console-picture
+console-picture: ## Take the manual's picture of the console, docs/console.png, in BROWSER; takes five minutes
+	cd test/browser && KEYQUORUM_TESTS=full $(GO) test -count 1 -v -run ClusterAtWork -browser '$(BROWSER)' -picture $(CURDIR)/docs/console.png
 
 .PHONY: gateway-test
 gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configured by docs/examples/proxies

@@ -1,340 +1,147 @@
 package browser
 
 import (
-	"bufio"
-	"bytes"
 	"context"
-	"encoding/base64"
-	"encoding/json"
-	"errors"
+	"flag"
 	"fmt"
-	"io"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strconv"
-	"sync"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
-	"time"
+
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/log"
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/cdproto/storage"
+	"github.com/chromedp/cdproto/target"
+	"github.com/chromedp/chromedp"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
-// timeout is how long the browser, or a page, has for anything; far longer than it takes. It is shorter than a stream
-// of the example, so that a page that waits for a new stream or a free connection is too late.
-const timeout = 30 * time.Second
+var browserProgram = flag.String("browser", "chromium", "the browser: Chromium, or another build of it such as google-chrome")
 
-// chromium is a headless one, spoken to by its DevTools protocol over a pair of pipes (--remote-debugging-pipe): JSON
-// messages, each ended by a zero byte. It ends when the pipes do, so none outlives a test, however that ends.
+// onlyLoopback makes every host but those of the tests unknown, even if it is an IP address. So neither a page nor one of
+// the browser's own services can reach another machine.
+const onlyLoopback = "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost, EXCLUDE *.localhost"
+
+// chromium is a headless browser. chromedp drives it through pipes, so it opens no port, and it ends with the test's process.
 type chromium struct {
-	t  *testing.T
-	in io.Writer
-
-	mu      sync.Mutex
-	last    int
-	waiting map[int]chan reply
-	// complaints are what the browser has said about security, such as what a page's policy forbids it.
-	complaints []string
+	t   *testing.T
+	ctx context.Context //nolint:containedctx // in chromedp, a context stands for a browser or a tab
+	// complaints has a line for each thing that a page has tried and must not, such as what its security policy forbids.
+	complaints testkit.Log
 }
 
-// reply is a message from the browser: the answer to the call of that id, or else an event.
-type reply struct {
-	ID     int
-	Method string
-	Params json.RawMessage
-	Result json.RawMessage
-	Error  *struct{ Message string }
-}
-
-func launch(t *testing.T, program string) *chromium {
+// launch starts a browser, or skips the test. It does not use chromedp's default flags, which turn off the throttling of
+// background tabs and other behaviour that users' browsers have.
+func launch(t *testing.T) *chromium {
 	t.Helper()
-	profile, err := os.MkdirTemp("", "chromium") //nolint:usetesting // TempDir fails the test if a helper process still writes
-	must(t, err)
-	toBrowser, in, err := os.Pipe()
-	must(t, err)
-	out, fromBrowser, err := os.Pipe()
-	must(t, err)
-	args := []string{
-		"--headless", "--remote-debugging-pipe", "--user-data-dir=" + profile, "--no-first-run", "--disable-gpu",
-		"--disable-dev-shm-usage", "--disable-background-networking", "--disable-component-update", "--disable-sync",
-		"--no-proxy-server", "--window-size=900,640",
-		"--allow-pre-commit-input", // or a click before a page's first frame is dropped
+	var output testkit.Log
+	options := []chromedp.ExecAllocatorOption{
+		chromedp.ExecPath(testkit.Program(t, *browserProgram)), chromedp.CombinedOutput(&output), chromedp.WindowSize(900, 640),
+		chromedp.Flag("host-resolver-rules", onlyLoopback), chromedp.Flag("disable-features", "MediaRouter"),
 	}
-	if os.Geteuid() == 0 {
-		args = append(args, "--no-sandbox") // for root there is none
+	for _, name := range []string{
+		"headless", "no-first-run", "disable-gpu", "disable-dev-shm-usage",
+		"no-proxy-server", "disable-background-networking", "disable-component-update", "disable-sync",
+		"allow-pre-commit-input", // or a click before a page's first frame is dropped
+	} {
+		options = append(options, chromedp.Flag(name, true))
 	}
-	ctx, end := context.WithCancel(context.Background())
-	cmd := exec.CommandContext(ctx, program, append(args, "about:blank")...)
-	cmd.Cancel, cmd.WaitDelay = in.Close, timeout
-	cmd.ExtraFiles = []*os.File{toBrowser, fromBrowser} // 3 and 4, where it expects them
-	var said bytes.Buffer
-	cmd.Stderr = &said
-	must(t, cmd.Start())
-	must(t, errors.Join(toBrowser.Close(), fromBrowser.Close()))
-	c := &chromium{t: t, in: in, waiting: make(map[int]chan reply)}
-	read := make(chan struct{})
-	go func() {
-		defer close(read)
-		c.read(out)
-	}()
+	allocator, end := chromedp.NewExecAllocator(t.Context(), options...)
+	ctx, _ := chromedp.NewContext(allocator) // it ends with the allocator
 	t.Cleanup(func() {
-		end()
-		_ = cmd.Wait()
-		<-read
-		_ = out.Close()
-		_ = os.RemoveAll(profile)
-		if t.Failed() {
-			t.Logf("%s said:\n%s", program, said.String())
+		if end(); t.Failed() {
+			process.Show(t, *browserProgram, output.String())
 		}
 	})
-	return c
+	must(t, chromedp.Do(ctx))
+	return &chromium{t: t, ctx: ctx}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// read hands each reply to who waits for it, until the browser is gone; who still waits then finds the channel closed.
-func (c *chromium) read(out io.Reader) {
-	for r := bufio.NewReader(out); ; {
-		message, err := r.ReadBytes(0)
-		if err != nil {
-			break
+// note records the events of a tab that are complaints.
+func (c *chromium) note(event any) {
+	if e, ok := event.(*log.EventEntryAdded); ok {
+		if e.Entry.Source == log.EntrySourceSecurity || strings.Contains(e.Entry.Text, "ERR_NAME_NOT_RESOLVED") {
+			fmt.Fprintln(&c.complaints, e.Entry.Text, e.Entry.URL)
 		}
-		var got reply
-		if json.Unmarshal(bytes.TrimSuffix(message, []byte{0}), &got) == nil {
-			c.take(got)
-		}
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, waiting := range c.waiting {
-		close(waiting)
-	}
-	c.waiting = nil
-}
-
-func (c *chromium) take(got reply) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if waiting, ok := c.waiting[got.ID]; ok {
-		delete(c.waiting, got.ID)
-		waiting <- got
-		return
-	}
-	var event struct {
-		Entry struct{ Source, Text string }
-	}
-	if got.Method == "Log.entryAdded" && json.Unmarshal(got.Params, &event) == nil && event.Entry.Source == "security" {
-		c.complaints = append(c.complaints, event.Entry.Text)
 	}
 }
 
 // mustBeContent checks that no page has tried what it may not.
 func (c *chromium) mustBeContent(t *testing.T) {
 	t.Helper()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.complaints) > 0 {
-		t.Errorf("the browser complains: %q", c.complaints)
+	if complaints := c.complaints.String(); complaints != "" {
+		t.Errorf("the browser complains:\n%s", complaints)
 	}
 }
 
-type params map[string]any
-
-// call has the browser, or one tab of it, do something, and reads what it answers.
-func (c *chromium) call(session, method string, p params, into any) error {
-	c.mu.Lock()
-	if c.waiting == nil {
-		c.mu.Unlock()
-		return fmt.Errorf("%s: the browser is gone", method)
-	}
-	c.last++
-	message := params{"id": c.last, "method": method, "params": p}
-	if session != "" {
-		message["sessionId"] = session
-	}
-	answered := make(chan reply, 1)
-	c.waiting[c.last] = answered
-	text, err := json.Marshal(message)
-	if err == nil {
-		_, err = c.in.Write(append(text, 0))
-	}
-	c.mu.Unlock()
-	if err != nil {
-		return fmt.Errorf("%s: %w", method, err)
-	}
-	select {
-	case got, ok := <-answered:
-		switch {
-		case !ok:
-			return fmt.Errorf("%s: the browser is gone", method)
-		case got.Error != nil:
-			return fmt.Errorf("%s: %s", method, got.Error.Message)
-		case into == nil:
-			return nil
-		}
-		return json.Unmarshal(got.Result, into)
-	case <-time.After(timeout):
-		return fmt.Errorf("%s: no answer within %v", method, timeout)
-	}
-}
-
-func (c *chromium) must(session, method string, p params, into any) {
+// callBrowser sends a command that concerns the whole browser.
+func callBrowser[P, R any](c *chromium, command cdp.Command[P, R], params P) R {
 	c.t.Helper()
-	must(c.t, c.call(session, method, p, into))
+	ctx, cancel := context.WithTimeout(c.ctx, timeout)
+	defer cancel()
+	result, err := chromedp.CallBrowser(ctx, command, params)
+	must(c.t, err)
+	return result
 }
 
 // profile makes a set of cookies of its own, as another person's browser has.
-func (c *chromium) profile() string {
+func (c *chromium) profile() cdp.BrowserContextID {
 	c.t.Helper()
-	var made struct{ BrowserContextID string }
-	c.must("", "Target.createBrowserContext", params{}, &made)
-	return made.BrowserContextID
+	return callBrowser(c, target.CreateBrowserContext, target.CreateBrowserContextParams{}).BrowserContextID
 }
 
-// tab is one page of the browser.
-type tab struct {
-	*chromium
-	session string
-}
-
-func (c *chromium) open(profile string) *tab {
+// cookies returns the cookies of a profile, which must have some.
+func (c *chromium) cookies(profile cdp.BrowserContextID) []*network.Cookie {
 	c.t.Helper()
-	var target struct{ TargetID string }
-	c.must("", "Target.createTarget", params{"url": "about:blank", "browserContextId": profile}, &target)
-	var attached struct{ SessionID string }
-	c.must("", "Target.attachToTarget", params{"targetId": target.TargetID, "flatten": true}, &attached)
-	tab := &tab{c, attached.SessionID}
-	for _, domain := range []string{"Page", "Log"} {
-		c.must(tab.session, domain+".enable", params{}, nil)
+	cookies := callBrowser(c, storage.GetCookies, storage.GetCookiesParams{BrowserContextID: profile}).Cookies
+	if len(cookies) == 0 {
+		c.t.Fatal("there is no cookie")
 	}
-	c.must(tab.session, "Emulation.setFocusEmulationEnabled", params{"enabled": true}, nil) // as if each tab were in front
-	return tab
+	return cookies
 }
 
-// visit goes to an address.
-func (b *tab) visit(address string) {
-	b.t.Helper()
-	var got struct{ ErrorText string }
-	b.must(b.session, "Page.navigate", params{"url": address}, &got)
-	if got.ErrorText != "" {
-		b.t.Fatalf("%s: %s", address, got.ErrorText)
+func (c *chromium) setCookies(profile cdp.BrowserContextID, cookies []*network.Cookie) {
+	c.t.Helper()
+	params := storage.SetCookiesParams{BrowserContextID: profile}
+	for _, k := range cookies {
+		params.Cookies = append(params.Cookies, &network.CookieParam{
+			Name: k.Name, Value: k.Value, Domain: k.Domain, Path: k.Path, Secure: k.Secure, HTTPOnly: k.HTTPOnly, SameSite: k.SameSite,
+		})
 	}
+	callBrowser(c, storage.SetCookies, params)
 }
 
-// eval gives the value of an expression in the page. It fails while the page is being replaced.
-func (b *tab) eval(expression string, into any) error {
-	var got struct {
-		Result           struct{ Value json.RawMessage }
-		ExceptionDetails *struct{ Text string }
+// open opens an empty tab.
+func (c *chromium) open(profile cdp.BrowserContextID) *tab {
+	c.t.Helper()
+	ctx, _ := chromedp.NewContext(c.ctx, // it ends with the browser
+		chromedp.WithExistingBrowserContext(profile), chromedp.WithNewWindow(false), chromedp.WithListener(c.note))
+	must(c.t, chromedp.Do(ctx))
+	b := &tab{c, ctx}
+	b.do(send(emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})) // as if each tab were in front
+	return b
+}
+
+// The server is on loopback too, but not at the address that the tests use.
+func TestTheBrowserReachesNoOtherHost(t *testing.T) {
+	browser := launch(t)
+	listener, err := net.Listen("tcp", "127.0.0.2:0")
+	if err != nil {
+		t.Skip("this system has only one loopback address:", err)
 	}
-	err := b.call(b.session, "Runtime.evaluate", params{"expression": expression, "returnByValue": true}, &got)
-	switch {
-	case err != nil:
-		return err
-	case got.ExceptionDetails != nil:
-		return fmt.Errorf("%s: %s", expression, got.ExceptionDetails.Text)
-	}
-	return json.Unmarshal(got.Result.Value, into)
-}
-
-// await waits until an expression is true in a page that has loaded.
-func (b *tab) await(what, expression string) {
-	b.t.Helper()
-	poll := time.NewTicker(20 * time.Millisecond)
-	defer poll.Stop()
-	for deadline := time.Now().Add(timeout); ; <-poll.C {
-		var ok bool
-		err := b.eval("document.readyState === 'complete' && !!("+expression+")", &ok)
-		if err == nil && ok {
-			return
-		}
-		if time.Now().After(deadline) {
-			var page string
-			_ = b.eval("location.href + '\\n' + document.body.innerText", &page)
-			b.t.Fatalf("waited %v in vain for %s (%v). The page is\n%s", timeout, what, err, page)
-		}
-	}
-}
-
-// sees waits for a text in the page.
-func (b *tab) sees(text string) {
-	b.t.Helper()
-	b.await(strconv.Quote(text), "document.body.innerText.includes("+strconv.Quote(text)+")")
-}
-
-// types enters text into the field that has the focus, and then presses Tab or Enter.
-func (b *tab) types(text, key string) {
-	b.t.Helper()
-	b.await("a field with the focus", "document.activeElement.matches('input')")
-	b.must(b.session, "Input.insertText", params{"text": text}, nil)
-	code := map[string]int{"Tab": 9, "Enter": 13}[key]
-	event := params{"type": "keyDown", "key": key, "code": key, "windowsVirtualKeyCode": code}
-	if key == "Enter" {
-		event["text"] = "\r"
-	}
-	b.must(b.session, "Input.dispatchKeyEvent", event, nil)
-	b.must(b.session, "Input.dispatchKeyEvent", params{"type": "keyUp", "key": key, "code": key, "windowsVirtualKeyCode": code}, nil)
-}
-
-// screen sets the width of the screen in CSS pixels, and the colours that the user prefers: light or dark.
-func (b *tab) screen(width int, scheme string) {
-	b.t.Helper()
-	b.must(b.session, "Emulation.setDeviceMetricsOverride",
-		params{"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": width < 600}, nil)
-	b.must(b.session, "Emulation.setEmulatedMedia", params{"features": []params{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
-}
-
-// isReadable checks that all text fits on a screen of that width, and has enough contrast.
-func (b *tab) isReadable(width int) {
-	b.t.Helper()
-	var unreadable []string
-	must(b.t, b.eval(fmt.Sprintf(findUnreadable, width), &unreadable))
-	for _, found := range unreadable {
-		b.t.Error(found)
-	}
-}
-
-// findUnreadable is a script that returns the texts that stick out of a page of that width, or have a contrast below 4.5, which is
-// what WCAG 2 asks for.
-const findUnreadable = `(width => {
-  const light = colour => {
-    const [r, g, b] = colour.match(/[\d.]+/g).map(v => v / 255).map(v => v <= .04045 ? v / 12.92 : ((v + .055) / 1.055) ** 2.4)
-    return .2126 * r + .7152 * g + .0722 * b + .05
-  }
-  const behind = e => getComputedStyle(e).backgroundColor === 'rgba(0, 0, 0, 0)' ? behind(e.parentElement) : getComputedStyle(e).backgroundColor
-  const found = document.documentElement.scrollWidth > width ? ['the page scrolls sideways'] : []
-  for (const e of document.body.querySelectorAll(':not(script)')) {
-    const text = [...e.childNodes].filter(n => n.nodeType === Node.TEXT_NODE).map(n => n.data.trim()).join('')
-    if (!text || !e.checkVisibility()) continue
-    const {left, right} = e.getBoundingClientRect(), [a, b] = [light(getComputedStyle(e).color), light(behind(e))]
-    if (left < 0 || right > width) found.push(text + ' sticks out')
-    if (Math.max(a, b) / Math.min(a, b) < 4.5) found.push(text + ' has too little contrast')
-  }
-  return found
-})(%d)`
-
-// click presses the mouse at the middle of an element.
-func (b *tab) click(selector string) {
-	b.t.Helper()
-	b.await(selector, "document.querySelector("+strconv.Quote(selector)+")")
-	var at struct{ X, Y float64 }
-	must(b.t, b.eval("(r => ({X: r.x + r.width / 2, Y: r.y + r.height / 2}))(document.querySelector("+
-		strconv.Quote(selector)+").getBoundingClientRect())", &at))
-	for _, event := range []string{"mousePressed", "mouseReleased"} {
-		b.must(b.session, "Input.dispatchMouseEvent",
-			params{"type": event, "x": at.X, "y": at.Y, "button": "left", "clickCount": 1}, nil)
-	}
-}
-
-// picture keeps what the page looks like; `go test -artifacts` says where.
-func (b *tab) picture(name string) {
-	b.t.Helper()
-	var shot struct{ Data string }
-	b.must(b.session, "Page.captureScreenshot", params{"format": "png"}, &shot)
-	png, err := base64.StdEncoding.DecodeString(shot.Data)
-	must(b.t, err)
-	must(b.t, os.WriteFile(filepath.Join(b.t.ArtifactDir(), name+".png"), png, 0o600))
+	other := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the browser reached it") })}
+	go other.Serve(listener)
+	defer other.Close()
+	page := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `<html><img src="http://%s/">`, listener.Addr())
+	}))
+	defer page.Close()
+	browser.open(browser.profile()).visit(page.URL)
+	browser.complaints.Await(t, "ERR_NAME_NOT_RESOLVED")
 }

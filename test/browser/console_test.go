@@ -1,63 +1,58 @@
 package browser
 
 import (
-	"encoding/json"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // An operator opens the link of dev, finds a user, logs out one device, and learns why its token is invalid.
 func TestConsoleWithABrowser(t *testing.T) {
-	program := os.Getenv(browserVariable)
-	if program == "" {
-		t.Skipf("%s names no browser: `make browser-test` runs this with Chromium", browserVariable)
-	}
-	keyquorum := build(t, "./cmd/keyquorum")
-	line, _ := runUntil(t, 1, keyquorum, "dev", "--listen", "127.0.0.1:0", "--json")
-	var dev struct{ URL, Console string }
-	must(t, json.Unmarshal([]byte(line), &dev))
+	browser := launch(t)
+	node, console := startDev(t)
 	const user, label = "<i>ada</i>", "<img src=x onerror=alert(1)>"
 	logIn := func(session string) (token string) {
-		out, err := exec.CommandContext(t.Context(), keyquorum, "issue", user, "--addr", dev.URL, "--timeout", "2m",
+		out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "issue", user, "--addr", node, "--timeout", "2m",
 			"--session", session, "--refresh", "--idle", "7d", "--label", label, "--claims", `{"plan":"<b>pro</b>"}`).Output()
 		must(t, err)
 		return strings.Fields(string(out))[0]
 	}
 	token := logIn("laptop")
 
-	s := &story{chromium: launch(t, program)}
-	b := s.open(s.profile())
-	b.visit(dev.Console)
+	b := browser.open(browser.profile())
+	b.visit(console)
 	b.await("the nodes, at a URL without the secret", "document.querySelector('tbody .good') && !location.search")
-	s.look(b, "overview")
+	b.look("overview")
 
 	b.follow("sessions")
-	b.types(user, "Enter")
+	b.types(user, kb.Enter)
 	b.sees("absolute end in 30 days")
 	b.sees(label)
 	logIn("phone")
 	b.sees("2 sessions") // without a reload
-	s.look(b, "user")
+	b.look("user")
 	b.press(".session summary")
 	b.click(".session details[open] button")
 	b.sees("Logged out: 1 session ended")
 	b.await("only the phone", "[...document.querySelectorAll('.session h2 > bdi')].map(e => e.innerText) == 'phone'")
 
 	b.follow("token")
-	b.types(token, "Enter")
+	b.types(token, kb.Enter)
 	b.sees("KEY_NOT_FOUND")
 	b.sees("<b>pro</b>")
-	s.look(b, "token")
+	b.look("token")
 
 	b.follow("audit")
 	b.await("the logout's record", "document.querySelector('.records').innerText.includes('REVOKED')")
-	s.look(b, "audit")
-	s.mustBeContent(t)
+	b.look("audit")
+	browser.mustBeContent(t)
 
 	var cookies atomic.Int64
 	neighbour := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -2,7 +2,6 @@ package browser
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -12,10 +11,6 @@ import (
 
 // The report of a chaos run is read on phones and on large screens, in light and in dark colours.
 func TestReportWithABrowser(t *testing.T) {
-	program := os.Getenv(browserVariable)
-	if program == "" {
-		t.Skipf("%s names no browser: `make browser-test` runs this with Chromium", browserVariable)
-	}
 	short, hour := report.Sample(5*time.Minute), report.Sample(time.Hour)
 	short.Violations = []report.Violation{{
 		Promise: "P2", What: "A token was accepted after its key had been revoked.", At: 2 * time.Minute,
@@ -24,7 +19,7 @@ func TestReportWithABrowser(t *testing.T) {
 			{Kind: "verify", User: "ada", Node: "node2", Outcome: "ok", Details: "valid, key 1841", From: 2 * time.Minute, To: 2 * time.Minute},
 		},
 	}}
-	browser := launch(t, program)
+	browser := launch(t)
 	b := browser.open(browser.profile())
 	for name, r := range map[string]*report.Report{"broken": short, "hour": hour} {
 		dir := t.TempDir()

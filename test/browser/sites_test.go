@@ -1,5 +1,3 @@
-//go:build unix
-
 package browser
 
 import (
@@ -10,16 +8,15 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 // serveGo serves the pages of testdata/site.py with the Go middleware.
@@ -85,12 +82,12 @@ func visitor(r *http.Request) string {
 // servePython serves testdata/site.py behind the documented nginx configuration and rules. Only addresses differ.
 func (s site) servePython(t *testing.T) {
 	python, gateway := e2e.FreeAddress("127.0.0.1"), e2e.FreeAddress("127.0.0.1")
-	listen(t, python, "python3", "testdata/site.py", s.node, strings.TrimPrefix(python, "127.0.0.1:"))
-	listen(t, gateway, s.keyquorum, "gateway", "--listen", gateway, "--addr", s.node,
-		"--rules", "../../docs/examples/proxies/rules.yaml", "--url-from", "x-forwarded-uri",
+	listen(t, python, testkit.Program(t, "python3"), "testdata/site.py", s.node, strings.TrimPrefix(python, "127.0.0.1:"))
+	listen(t, gateway, testkit.Binary(t), "gateway", "--listen", gateway, "--addr", s.node,
+		"--rules", testkit.Root("docs/examples/proxies/rules.yaml"), "--url-from", "x-forwarded-uri",
 		"--method-from", "x-forwarded-method", "--cookie-domain", domain, "--cors-origin", s.origin("app"))
 
-	documented, err := os.ReadFile("../../docs/examples/proxies/nginx.conf")
+	documented, err := os.ReadFile(testkit.Root("docs/examples/proxies/nginx.conf"))
 	must(t, err)
 	addresses := strings.NewReplacer("listen 80", "listen "+s.address, "server_name localhost", "server_name ."+domain,
 		"127.0.0.1:7480", gateway, "127.0.0.1:3000", python)
@@ -99,19 +96,11 @@ func (s site) servePython(t *testing.T) {
 		`daemon off; master_process off; pid pid; error_log stderr; events {}
 		http { access_log off; client_body_temp_path body; proxy_temp_path proxy; %s }`,
 		addresses.Replace(string(documented))), 0o600))
-	listen(t, s.address, "nginx", "-p", dir, "-c", "nginx.conf")
+	listen(t, s.address, testkit.Program(t, "nginx"), "-p", dir, "-c", "nginx.conf")
 }
 
 // listen runs a program until the test ends, and waits until it accepts connections at an address.
 func listen(t *testing.T, address, program string, args ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), program, args...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.Stderr, cmd.WaitDelay = t.Output(), timeout
-	must(t, cmd.Start())
-	t.Cleanup(func() { cmd.Wait() })
-	testkit.Await(t, program+" to listen", func() bool {
-		conn, err := net.Dial("tcp", address)
-		return err == nil && conn.Close() == nil
-	})
+	process.Start(t, process.Command(program, args...)).AwaitPort(address)
 }

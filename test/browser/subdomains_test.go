@@ -1,13 +1,11 @@
-//go:build unix
-
 package browser
 
 import (
 	"net"
-	"os"
 	"testing"
 
-	"github.com/keyquorum/keyquorum/internal/testkit"
+	"github.com/chromedp/chromedp/kb"
+
 	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
@@ -15,7 +13,7 @@ import (
 const domain = "shop.localhost"
 
 // site serves all subdomains of domain at one address.
-type site struct{ keyquorum, node, address string }
+type site struct{ node, address string }
 
 func (s site) origin(subdomain string) string {
 	_, port, _ := net.SplitHostPort(s.address)
@@ -23,26 +21,22 @@ func (s site) origin(subdomain string) string {
 }
 
 func TestSubdomainsShareALogin(t *testing.T) {
-	program := os.Getenv(browserVariable)
-	if program == "" {
-		t.Skipf("%s names no browser: `make browser-test` runs this with Chromium", browserVariable)
-	}
-	keyquorum := testkit.Binary(t)
 	for name, serve := range map[string]func(site, *testing.T){
 		"Go middleware": site.serveGo, "nginx, gateway and Python": site.servePython,
 	} {
 		t.Run(name, func(t *testing.T) {
-			node, _ := run(t, keyquorum, "dev", "--listen", "127.0.0.1:0")
-			s := site{keyquorum, node, e2e.FreeAddress("127.0.0.1")}
+			browser := launch(t)
+			node, _ := startDev(t)
+			s := site{node, e2e.FreeAddress("127.0.0.1")}
 			serve(s, t)
-			s.use(t, launch(t, program))
+			s.use(t, browser)
 		})
 	}
 }
 
 func (s site) use(t *testing.T, browser *chromium) {
-	owner := &story{chromium: browser, owner: browser.profile()}
-	laptop, phone := browser.open(owner.owner), browser.open(browser.profile())
+	owner := browser.profile()
+	laptop, phone := browser.open(owner), browser.open(browser.profile())
 	// press opens the public page as a visitor, and calls the API from there.
 	press := func(b *tab, subdomain, visitor, button, want string) {
 		t.Helper()
@@ -55,7 +49,7 @@ func (s site) use(t *testing.T, browser *chromium) {
 		t.Helper()
 		b.visit(s.origin("app") + "/news")
 		b.sees("Welcome, guest")
-		b.types("ada", "Enter")
+		b.types("ada", kb.Enter)
 		b.sees("Welcome, ada")
 	}
 
@@ -79,7 +73,7 @@ func (s site) use(t *testing.T, browser *chromium) {
 	press(laptop, "app", "guest", "order", "401")
 	laptop.visit(s.origin("app") + "/invoice")
 	laptop.await("a refusal", "performance.getEntriesByType('navigation')[0].responseStatus === 401")
-	if left := owner.cookies(); len(left) != 1 || left[0]["value"] != "other" {
+	if left := browser.cookies(owner); len(left) != 1 || left[0].Value != "other" {
 		t.Errorf("the laptop has %d cookies, want only the other application's", len(left))
 	}
 

@@ -1,16 +1,13 @@
-//go:build unix
-
 package browser
 
 import (
 	"flag"
 	"fmt"
-	"os"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/client"
@@ -22,23 +19,15 @@ import (
 
 var rotations = flag.Int("rotations", 0, "keep the five tabs open until their refresh cookie was replaced this often")
 
-func TestMain(m *testing.M) {
-	if os.Getenv(browserVariable) == "" {
-		os.Exit(m.Run())
-	}
-	os.Exit(e2e.Main(m))
-}
-
 func TestFiveTabsStayLoggedInAcrossExpiriesAndKilledLeaders(t *testing.T) {
-	program := os.Getenv(browserVariable)
-	if program == "" {
-		t.Skipf("%s names no browser: `make browser-test` runs this with Chromium", browserVariable)
-	}
-	example, c := build(t, "./docs/examples/webapp"), clusterWithBriefTokens(t)
-	app, passwords := run(t, example, "--listen", "127.0.0.1:0")
-	s := &story{chromium: launch(t, program), one: app}
+	s := &story{chromium: launch(t)}
+	example, c := buildExample(t), e2e.Start(t, 3)
+	brief := &v1.Settings{DefaultTtl: durationpb.New(3 * time.Second)}
+	_, err := c.Client().UpdateSettings(t.Context(), &v1.UpdateSettingsRequest{Settings: brief})
+	must(t, err)
+	s.one, s.password, _ = startExample(t, example, c.Environ()...)
 	s.owner = s.profile()
-	s.open(s.owner).logIn(app, "ada", passwordOf(t, "ada", passwords)).visit("about:blank")
+	s.open(s.owner).logIn(s.one, "ada", s.password).visit("about:blank")
 	tabs := s.openTabs(5)
 
 	began, rounds, replaced := time.Now(), 0, 0
@@ -73,27 +62,13 @@ func TestFiveTabsStayLoggedInAcrossExpiriesAndKilledLeaders(t *testing.T) {
 	}
 }
 
-// clusterWithBriefTokens starts three nodes, and sets the variables for their clients.
-func clusterWithBriefTokens(t *testing.T) *e2e.Cluster {
-	t.Helper()
-	c := e2e.Start(t, 3)
-	api, brief := c.Client(), &v1.Settings{DefaultTtl: durationpb.New(3 * time.Second)}
-	_, err := api.UpdateSettings(t.Context(), &v1.UpdateSettingsRequest{Settings: brief})
-	must(t, err)
-	t.Setenv("KEYQUORUM_ADDR", strings.Join(api.Addresses(), ","))
-	for name, value := range c.Env() {
-		t.Setenv(name, value)
-	}
-	return c
-}
-
 // reloadAtOnce gives each tab its own URL, because the browser's cache queues requests for the same one.
 func (s *story) reloadAtOnce(tabs []*tab) {
 	s.t.Helper()
 	var all sync.WaitGroup
 	for i, b := range tabs {
 		all.Go(func() {
-			if err := b.call(b.session, "Page.navigate", params{"url": fmt.Sprint(s.one, "/?", i)}, nil); err != nil {
+			if _, err := try(b, chromedp.Navigate(fmt.Sprint(s.one, "/?", i))); err != nil {
 				s.t.Error(err)
 			}
 		})
@@ -107,9 +82,9 @@ func (s *story) reloadAtOnce(tabs []*tab) {
 // cookie returns the value of one of the owner's cookies; empty if there is none.
 func (s *story) cookie(name string) string {
 	s.t.Helper()
-	for _, c := range s.cookies() {
-		if c["name"] == name {
-			return fmt.Sprint(c["value"])
+	for _, c := range s.cookies(s.owner) {
+		if c.Name == name {
+			return c.Value
 		}
 	}
 	return ""
