@@ -1,9 +1,7 @@
 package fsm
 
 import (
-	"cmp"
 	"strconv"
-	"time"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
 )
@@ -52,45 +50,6 @@ func (d *draft) deleted(s *Session, k *Key, why audit.Reason) {
 	record := about(s, k, why)
 	record.Kind = audit.KeyDeleted
 	d.audit(record)
-}
-
-// settingsChanges returns the settings that differ, with their names as in JSON requests. old is nil at the founding.
-func settingsChanges(old, s *Settings) []audit.Change {
-	var before []audit.Change
-	if old != nil {
-		before = old.values()
-	}
-	changes := differing(before, s.values())
-	return append(changes, differing(cmp.Or(old, &Settings{}).format2Values(), s.format2Values())...)
-}
-
-// format2Values are left out of a founding's record if they are the defaults, as format 1 requires.
-func (s *Settings) format2Values() []audit.Change {
-	adoptUntil := ""
-	if !s.AdoptUntil.IsZero() {
-		adoptUntil = s.AdoptUntil.UTC().Format(time.RFC3339Nano)
-	}
-	return []audit.Change{
-		{Name: "maxSession", To: inSeconds(s.SessionLifetime())},
-		{Name: "sessionsPerUser", To: strconv.Itoa(s.SessionLimit())},
-		{Name: "adoptUntil", To: adoptUntil},
-	}
-}
-
-func (s *Settings) values() []audit.Change {
-	return []audit.Change{
-		{Name: "mode", To: s.Mode.String()},
-		{Name: "forgetAfter", To: inSeconds(s.ForgetAfter)},
-		{Name: "issuer", To: s.Issuer},
-		{Name: "minTtl", To: inSeconds(s.MinTTL)},
-		{Name: "defaultTtl", To: inSeconds(s.DefaultTTL)},
-		{Name: "maxTtl", To: inSeconds(s.MaxTTL)},
-		{Name: "wantedVoters", To: strconv.Itoa(s.WantedVoters)},
-		{Name: "leaderRegion", To: s.LeaderRegion},
-		{Name: "maxStaleness", To: inSeconds(s.MaxStaleness)},
-		{Name: "auditIssued", To: strconv.FormatBool(s.AuditIssued)},
-		{Name: "leases", To: strconv.FormatBool(s.Leases)},
-	}
 }
 
 // auditMember makes no record if a member is put again without a change.

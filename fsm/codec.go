@@ -153,11 +153,8 @@ const maxTime = 253402300799999
 
 // time is for a time after the Unix epoch, kept to the millisecond, or the zero time.
 func (c *codec) time(n protowire.Number, name string, t *time.Time) {
-	if !c.reading && t.IsZero() {
-		return
-	}
 	ms := int64(0)
-	if !c.reading {
+	if !c.reading && !t.IsZero() {
 		if ms = t.UnixMilli(); ms <= 0 {
 			c.fail("%s is out of range: %v", name, *t)
 		}
@@ -165,6 +162,9 @@ func (c *codec) time(n protowire.Number, name string, t *time.Time) {
 	number(c, n, name, &ms, maxTime)
 	if c.reading {
 		*t = millis(ms)
+	}
+	if c.explicit && t.IsZero() {
+		c.fail("%s is 0", name)
 	}
 }
 

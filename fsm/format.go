@@ -30,27 +30,38 @@ func (h *head) setFormat(format int) {
 	}
 }
 
-// extended is an operation of format 1 to which format 2 has added fields or values.
-type extended interface{ needsFormat2() bool }
-
-func (op Issue) needsFormat2() bool       { return op.Label != nil }
-func (op Found) needsFormat2() bool       { return op.Settings.needsFormat2() }
-func (op PutAPIToken) needsFormat2() bool { return op.Token.needsFormat2() }
-
-func (op UpdateSettings) needsFormat2() bool {
-	return op.MaxSession != nil || op.SessionsPerUser != nil || op.AdoptUntil != nil
+// extended is an operation to which a later format has added fields or values.
+type extended interface {
+	// neededFormat returns the format that has all the fields and values that the operation uses.
+	neededFormat() int
 }
 
-func (s Settings) needsFormat2() bool {
-	return s.MaxSession != 0 || s.SessionsPerUser != 0 || !s.AdoptUntil.IsZero()
+func (op Found) neededFormat() int       { return op.Settings.neededFormat() }
+func (op PutAPIToken) neededFormat() int { return op.Token.neededFormat() }
+
+func (op Issue) neededFormat() int {
+	if op.Label != nil {
+		return 2
+	}
+	return Format
 }
 
-func (t APIToken) needsFormat2() bool {
-	return t.Limits.MaxSession != 0 || slices.Contains(t.Roles, string(identity.Refresher))
+func (t APIToken) neededFormat() int {
+	if t.Limits.MaxSession != 0 || slices.Contains(t.Roles, string(identity.Refresher)) {
+		return 2
+	}
+	return Format
 }
 
-func (h *header) needsFormat2() bool {
-	return h.detailCount != 0 || h.settings.needsFormat2() || slices.ContainsFunc(h.apiTokens, APIToken.needsFormat2)
+func (h *header) neededFormat() int {
+	format := h.settings.neededFormat()
+	for _, t := range h.apiTokens {
+		format = max(format, t.neededFormat())
+	}
+	if h.detailCount != 0 {
+		format = max(format, 2)
+	}
+	return format
 }
 
 // formatSetter is an operation that sets the cluster's format.

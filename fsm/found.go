@@ -55,7 +55,13 @@ type FoundInFormat struct {
 	Format int
 }
 
-func (op FoundInFormat) check() *Refusal { return cmp.Or(op.Found.check(), checkNewFormat(op.Format)) }
+func (op FoundInFormat) check() *Refusal {
+	r := cmp.Or(op.Found.check(), checkNewFormat(op.Format))
+	if needed := op.Found.neededFormat(); r == nil && needed > op.Format {
+		return &Refusal{Code: CodeFormat, Message: "the settings need format " + strconv.Itoa(needed)}
+	}
+	return r
+}
 
 func (op *FoundInFormat) fields(c *codec) {
 	c.message(1, "found", &op.Found)

@@ -94,10 +94,11 @@ func Binds(op Op) bool { return hasTrait(op, binds) }
 
 // RequiredFormat returns the format that a cluster must have before op is proposed.
 func RequiredFormat(op Op) int {
-	if op, ok := op.(extended); ok && op.needsFormat2() {
-		return 2
+	format := max(Format, rowOf(op).format)
+	if op, ok := op.(extended); ok {
+		return max(format, op.neededFormat())
 	}
-	return max(Format, rowOf(op).format)
+	return format
 }
 
 // keyBringer is an operation that can carry new keys.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
-	"github.com/keyquorum/keyquorum/internal/identity"
 )
 
 // Mode says what happens to a key when it is rotated.
@@ -29,21 +28,16 @@ func (m Mode) String() string {
 }
 
 // DefaultSettings returns the settings of a cluster that is founded without any.
-func DefaultSettings() Settings {
-	return Settings{
-		Mode:         Overlap,
-		Issuer:       "keyquorum",
-		MinTTL:       time.Second,
-		DefaultTTL:   900 * time.Second,
-		MaxTTL:       24 * time.Hour,
-		WantedVoters: 5,
-		MaxStaleness: 5 * time.Second,
-		AuditIssued:  true,
-		Leases:       true,
+func DefaultSettings() (s Settings) {
+	for _, row := range s.table() {
+		if row.format == Format {
+			row.setDefault()
+		}
 	}
+	return s
 }
 
-// Settings are the settings of the cluster. They are the same on every node.
+// Settings are the settings of the cluster. They are the same on every node. Each has a row in settingsTable.
 type Settings struct {
 	Mode Mode
 	// ForgetAfter is how long an unnamed session without valid tokens is kept; zero means for ever.
@@ -80,44 +74,57 @@ func (s Settings) SessionLifetime() time.Duration { return cmp.Or(s.MaxSession, 
 // SessionLimit returns SessionsPerUser, or its default.
 func (s Settings) SessionLimit() int { return cmp.Or(s.SessionsPerUser, MaxSessions) }
 
+// Effective returns the settings with its default in place of each zero that stands for one.
+func (s Settings) Effective() Settings {
+	for _, row := range s.table() {
+		if row.format > Format && row.isZero {
+			row.setDefault()
+		}
+	}
+	return s
+}
+
+// With returns the settings after op, without checking them.
+func (s Settings) With(op UpdateSettings) Settings {
+	for _, row := range settingsTable(&s, &op) {
+		if row.hasChange {
+			row.applyChange()
+		}
+	}
+	return s
+}
+
+// Validate returns a *Refusal if a cluster cannot have these settings.
+func (s Settings) Validate() error {
+	if r := s.check(); r != nil {
+		return r
+	}
+	return nil
+}
+
 func (s *Settings) check() *Refusal {
-	if s.Mode != Overlap && s.Mode != Strict {
-		return invalid("mode", "must be OVERLAP or STRICT")
+	for _, row := range s.table() {
+		if r := row.check(); r != nil && (row.format == Format || !row.isZero) {
+			return r
+		}
 	}
-	if r := cmp.Or(
-		checkOptionalDuration("forgetAfter", s.ForgetAfter, MaxForgetAfter),
-		checkOptionalDuration("maxSession", s.MaxSession, MaxSessionLifetime),
-		checkSessionLimit(s.SessionLimit()), checkTime("adoptUntil", s.AdoptUntil),
-	); r != nil {
-		return r
-	}
-	if err := identity.CheckName(s.Issuer); err != nil {
-		return invalid("issuer", "%v", err)
-	}
-	if r := s.checkLifetimes(); r != nil {
-		return r
-	}
-	if s.WantedVoters < 1 || s.WantedVoters > MaxWantedVoters || s.WantedVoters%2 == 0 {
-		return invalid("wantedVoters", "must be odd, from 1 to %d", MaxWantedVoters)
-	}
-	return cmp.Or(checkText("leaderRegion", s.LeaderRegion, false), checkDuration("maxStaleness", s.MaxStaleness, MaxStalenessLimit))
+	return nil
 }
 
 func (s *Settings) fields(c *codec) {
-	c.mode(1, "mode", &s.Mode)
-	c.duration(2, "forget_after_ms", &s.ForgetAfter)
-	c.text(3, "issuer", &s.Issuer)
-	c.duration(4, "min_ttl_ms", &s.MinTTL)
-	c.duration(5, "default_ttl_ms", &s.DefaultTTL)
-	c.duration(6, "max_ttl_ms", &s.MaxTTL)
-	c.count(8, "wanted_voters", &s.WantedVoters)
-	c.text(9, "leader_region", &s.LeaderRegion)
-	c.duration(10, "max_staleness_ms", &s.MaxStaleness)
-	c.bool(30, "audit_issued", &s.AuditIssued)
-	c.bool(31, "leases", &s.Leases)
-	c.duration(32, "max_session_ms", &s.MaxSession)
-	c.count(33, "sessions_per_user", &s.SessionsPerUser)
-	c.time(34, "adopt_until_ms", &s.AdoptUntil)
+	for _, row := range byNumber(s.table()) {
+		row.code(c)
+	}
+}
+
+func (s *Settings) neededFormat() int {
+	format := Format
+	for _, row := range s.table() {
+		if !row.isZero {
+			format = max(format, row.format)
+		}
+	}
+	return format
 }
 
 // UpdateSettings changes the settings that are not nil: all of them, or none.
@@ -138,17 +145,15 @@ type UpdateSettings struct {
 	AdoptUntil      *time.Time
 }
 
-// check checks each field by itself. It takes missing fields from valid settings.
+// check checks the changes without knowing the cluster's settings. apply checks the settings that result.
 func (op UpdateSettings) check() *Refusal {
-	switch {
-	case op.MaxSession != nil && *op.MaxSession == 0:
-		return checkDuration("maxSession", 0, MaxSessionLifetime)
-	case op.SessionsPerUser != nil && *op.SessionsPerUser == 0:
-		return checkSessionLimit(0)
-	case op.AdoptUntil != nil && op.AdoptUntil.IsZero():
-		return invalid("adoptUntil", "cannot be removed: to end adoption, set it to the present time")
-	}
 	s := DefaultSettings().With(op)
+	for _, row := range settingsTable(&s, &op) {
+		// Settings.check would take such a zero for a setting that was never set.
+		if r := row.check(); r != nil && row.format > Format && row.hasChange && row.isZero {
+			return r
+		}
+	}
 	if op.MinTTL == nil {
 		s.MinTTL = MinLifetime
 	}
@@ -162,22 +167,19 @@ func (op UpdateSettings) check() *Refusal {
 }
 
 func (op *UpdateSettings) fields(c *codec) {
-	optionalField(c, 1, "mode", &op.Mode, (*codec).mode)
-	optionalField(c, 2, "forget_after_ms", &op.ForgetAfter, (*codec).duration)
-	optionalField(c, 3, "issuer", &op.Issuer, (*codec).text)
-	optionalField(c, 4, "min_ttl_ms", &op.MinTTL, (*codec).duration)
-	optionalField(c, 5, "default_ttl_ms", &op.DefaultTTL, (*codec).duration)
-	optionalField(c, 6, "max_ttl_ms", &op.MaxTTL, (*codec).duration)
-	optionalField(c, 8, "wanted_voters", &op.WantedVoters, (*codec).count)
-	optionalField(c, 9, "leader_region", &op.LeaderRegion, (*codec).text)
-	optionalField(c, 30, "audit_issued", &op.AuditIssued, (*codec).bool)
-	optionalField(c, 31, "leases", &op.Leases, (*codec).bool)
-	optionalField(c, 32, "max_session_ms", &op.MaxSession, (*codec).duration)
-	optionalField(c, 33, "sessions_per_user", &op.SessionsPerUser, (*codec).count)
-	optionalField(c, 34, "adopt_until_ms", &op.AdoptUntil, (*codec).time)
-	if op.AdoptUntil != nil && op.AdoptUntil.IsZero() {
-		c.fail("adopt_until_ms is 0")
+	for _, row := range byNumber(op.table()) {
+		row.codeChange(c)
 	}
+}
+
+func (op UpdateSettings) neededFormat() int {
+	format := Format
+	for _, row := range op.table() {
+		if row.hasChange {
+			format = max(format, row.format)
+		}
+	}
+	return format
 }
 
 func (op UpdateSettings) apply(d *draft, r *Result) *Refusal {
@@ -196,91 +198,19 @@ func (op UpdateSettings) apply(d *draft, r *Result) *Refusal {
 	return nil
 }
 
-// Limits of the settings. Durations are in whole milliseconds.
-const (
-	// MinLifetime and MaxLifetime limit the lifetimes of tokens. Expiries are in whole seconds.
-	MinLifetime = time.Second
-	MaxLifetime = 366 * 24 * time.Hour
-	// MaxForgetAfter is the highest Settings.ForgetAfter.
-	MaxForgetAfter = 10 * MaxLifetime
-	// MaxSessionLifetime is the highest Settings.MaxSession.
-	MaxSessionLifetime = 10 * MaxLifetime
-	// MaxWantedVoters is the highest Settings.WantedVoters. More voters make commits slower.
-	MaxWantedVoters = 9
-	// MaxStalenessLimit is the highest Settings.MaxStaleness. A revocation during a partition takes up to 5/4 of it.
-	MaxStalenessLimit = 20 * time.Second
-)
-
-// Validate returns a *Refusal if a cluster cannot have these settings.
-func (s Settings) Validate() error {
-	if r := s.check(); r != nil {
-		return r
+// settingsChanges returns the settings that differ, for an audit record. old is nil at the founding. That record has the
+// settings of format 1, and later ones only if they are not the defaults: so it is the same in every release.
+func settingsChanges(old, s *Settings) (changes []audit.Change) {
+	before, after := cmp.Or(old, new(Settings)).Effective(), s.Effective()
+	was := byNumber(before.table())
+	for i, row := range byNumber(after.table()) {
+		change := audit.Change{Name: row.name, To: row.text()}
+		if old != nil || row.format > Format {
+			change.From = was[i].text()
+		}
+		if change.From != change.To {
+			changes = append(changes, change)
+		}
 	}
-	return nil
-}
-
-func (s *Settings) checkLifetimes() *Refusal {
-	if r := checkDuration("minTtl", s.MinTTL, MaxLifetime); r != nil {
-		return r
-	}
-	if r := checkDuration("maxTtl", s.MaxTTL, MaxLifetime); r != nil {
-		return r
-	}
-	if s.MinTTL > s.MaxTTL {
-		return invalid("maxTtl", "must not be below minTtl, which is %s", inSeconds(s.MinTTL))
-	}
-	if s.DefaultTTL < s.MinTTL || s.DefaultTTL > s.MaxTTL {
-		return invalid("defaultTtl", "must be from minTtl to maxTtl, %s to %s", inSeconds(s.MinTTL), inSeconds(s.MaxTTL))
-	}
-	return checkDuration("defaultTtl", s.DefaultTTL, MaxLifetime)
-}
-
-func checkSessionLimit(n int) *Refusal {
-	if n < 1 || n > MaxSessions {
-		return invalid("sessionsPerUser", "must be from 1 to %d", MaxSessions)
-	}
-	return nil
-}
-
-// checkOptionalDuration also accepts zero.
-func checkOptionalDuration(field string, d, most time.Duration) *Refusal {
-	if d == 0 {
-		return nil
-	}
-	return checkDuration(field, d, most)
-}
-
-// checkDuration checks that d is from 1 s to most, and in whole milliseconds.
-func checkDuration(field string, d, most time.Duration) *Refusal {
-	if d < MinLifetime || d > most {
-		return invalid(field, "must be from %s to %s", inSeconds(MinLifetime), inSeconds(most))
-	}
-	if d%time.Millisecond != 0 {
-		return invalid(field, "must be in whole milliseconds")
-	}
-	return nil
-}
-
-// With returns the settings after op, without checking them.
-func (s Settings) With(op UpdateSettings) Settings {
-	set(&s.Mode, op.Mode)
-	set(&s.ForgetAfter, op.ForgetAfter)
-	set(&s.Issuer, op.Issuer)
-	set(&s.MinTTL, op.MinTTL)
-	set(&s.DefaultTTL, op.DefaultTTL)
-	set(&s.MaxTTL, op.MaxTTL)
-	set(&s.WantedVoters, op.WantedVoters)
-	set(&s.LeaderRegion, op.LeaderRegion)
-	set(&s.AuditIssued, op.AuditIssued)
-	set(&s.Leases, op.Leases)
-	set(&s.MaxSession, op.MaxSession)
-	set(&s.SessionsPerUser, op.SessionsPerUser)
-	set(&s.AdoptUntil, op.AdoptUntil)
-	return s
-}
-
-func set[T any](field *T, to *T) {
-	if to != nil {
-		*field = *to
-	}
+	return changes
 }
