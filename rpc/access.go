@@ -20,7 +20,6 @@ import (
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/refusal"
-	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // caller is who sent a request, as far as that is known.
@@ -45,15 +44,6 @@ func (c *caller) hasAPIToken() bool { return strings.HasPrefix(c.actor, fsm.APIT
 // may reports whether the caller has one of the roles.
 func (c *caller) may(roles []identity.Role) bool {
 	return slices.ContainsFunc(roles, func(r identity.Role) bool { return slices.Contains(c.roles, r) })
-}
-
-// checkFieldRoles refuses a request with a field that needs another role besides that of its procedure.
-func (c *caller) checkFieldRoles(msg any) error {
-	if req, ok := msg.(*v1.SetClaimsRequest); ok && req.GetRevokePlain() && !c.may(revoker) {
-		return fmt.Errorf("%w: revokePlain: this also needs one of the roles %s, and %s has %s",
-			fault.ErrPermissionDenied, revoker, c.actor, c.roles)
-	}
-	return nil
 }
 
 // known reports whether the caller has shown who it is.

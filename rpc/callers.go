@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -57,7 +58,7 @@ func (c *callers) acquire(who *caller, in *limit) *connect.Error {
 		}
 	}
 	most := in.most - in.most/4
-	if in.class != follows && in.class != streams {
+	if in.class != rpcspec.Follow && in.class != rpcspec.Stream {
 		most = cmp.Or(c.most, most)
 	}
 	if u.requests[in.class] >= most {

@@ -13,7 +13,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 )
 
 // Limits on a request's body in bytes. Bodies are never compressed.
@@ -39,7 +39,7 @@ type edge struct {
 	routes  map[string]route
 	aliases aliases
 	// forwarded has the routes of writes that other nodes forward.
-	forwarded map[class]route
+	forwarded map[rpcspec.Class]route
 	// unknown is for requests of no procedure, whoever sends them.
 	unknown  *limit
 	refusals *limit
@@ -51,27 +51,25 @@ type route struct {
 	maxBody int64
 	limit   *limit
 	workers workers
+	// large, if set, is the route for a body that is longer than maxBody, or whose length is unknown.
+	large *route
 	// alias, if set, handles the request instead of the edge's next handler.
 	alias http.Handler
 }
 
 func newEdge(next http.Handler, log *slog.Logger, m *metrics, l Limits, who access) *edge {
-	limits, few := newLimits(l), make(workers, cmp.Or(l.Workers, 8))
+	limits, bulkWorkers := newLimits(l), make(workers, cmp.Or(l.Workers, 8))
 	routes := make(map[string]route)
-	for path := range methods {
-		p := procedures[path]
-		r := route{roles: p.roles, maxBody: maxBody, limit: limits[p.class]}
+	for path, p := range procedures {
+		r := route{roles: p.roles, maxBody: maxBody, limit: limits[p.Class]}
 		if isPeer(path) {
 			r.maxBody = maxPeerBody
 		}
-		if path == keyquorumv1connect.TokenServiceVerifyBatchProcedure {
-			r.maxBody = maxBatchBody
+		if p.Class == rpcspec.Bulk || p.Class == rpcspec.Sessions {
+			r.workers = bulkWorkers
 		}
-		if path == keyquorumv1connect.RecoveryServiceRecoverProcedure {
-			r.maxBody = maxRecoverBody
-		}
-		if p.class == bulk || p.class == sessions {
-			r.workers = few
+		if p.maxBody != 0 {
+			r.large = &route{roles: p.roles, maxBody: p.maxBody, limit: limits[rpcspec.Bulk], workers: bulkWorkers}
 		}
 		routes[path] = r
 	}
@@ -81,9 +79,9 @@ func newEdge(next http.Handler, log *slog.Logger, m *metrics, l Limits, who acce
 	return &edge{
 		next: next, access: who, log: log, metrics: m, errors: connect.NewErrorWriter(), routes: routes,
 		callers: callers{rate: l.CallerRate, most: int64(l.CallerRequests), known: make(map[string]*usage)},
-		forwarded: map[class]route{
-			writes:      {roles: nodesOnly, maxBody: maxPeerBody, limit: limits[forwards]},
-			revocations: {roles: nodesOnly, maxBody: maxPeerBody, limit: limits[forwardedRevocations]},
+		forwarded: map[rpcspec.Class]route{
+			rpcspec.Write:      {roles: nodesOnly, maxBody: maxPeerBody, limit: limits[forwards]},
+			rpcspec.Revocation: {roles: nodesOnly, maxBody: maxPeerBody, limit: limits[forwardedRevocations]},
 		},
 		unknown:  newLimit("unknown", maxRefusals),
 		refusals: newLimit("refused", maxRefusals),
@@ -110,7 +108,7 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer to.limit.release()
-	if to.limit.class == streams && r.Method == http.MethodPost {
+	if to.limit.class == rpcspec.Stream && r.Method == http.MethodPost {
 		e.openStream(w, r, c)
 		return
 	}
@@ -167,14 +165,14 @@ func (e *edge) classify(r *http.Request, c *call) (route, bool) {
 		}
 		to.limit = e.unknown
 	}
-	if r.URL.Path == keyquorumv1connect.TokenServiceVerifyBatchProcedure && 0 <= r.ContentLength && r.ContentLength <= maxBody {
-		to = e.routes[keyquorumv1connect.TokenServiceVerifyProcedure] // it takes little more than that
+	if to.large != nil && (r.ContentLength < 0 || r.ContentLength > to.maxBody) {
+		to = *to.large
 	}
 	if c.forwarded = isForwarded(r); c.forwarded {
 		to = e.forwarded[to.limit.class]
 	}
 	c.kind = to.limit.name
-	c.writes = c.forwarded || to.limit.class == writes || to.limit.class == revocations
+	c.writes = c.forwarded || to.limit.class.Writes()
 	return to, known
 }
 

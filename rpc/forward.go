@@ -14,9 +14,8 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
-	"github.com/keyquorum/keyquorum/internal/oldnode"
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
-	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
 // Leader forwards the writes of one node to the leader: it sends the same request to the same procedure, with the true caller in
@@ -75,18 +74,18 @@ func at[Req, Res any](ctx context.Context, l *Leader, id string, req *Req, carry
 		return nil, fmt.Errorf("%w whose address this node knows", fault.ErrNoLeader)
 	}
 	msg := any(req).(proto.Message) //nolint:forcetypeassert // as all requests
-	procedure := procedureOf[msg.ProtoReflect().Descriptor().FullName()]
+	spec := rpcspec.Of(msg)
 	var options []connect.ClientOption
-	if oldnode.NeedsJSON(msg) {
+	if spec.NeedsJSON(msg) {
 		options = append(options, connect.WithProtoJSON())
 	}
 	forwarded := connect.NewRequest(req)
 	l.setCaller(ctx, forwarded.Header())
-	res, err := connect.NewClient[Req, Res](l.HTTP, to+procedure, options...).CallUnary(ctx, forwarded)
+	res, err := connect.NewClient[Req, Res](l.HTTP, to+spec.Path, options...).CallUnary(ctx, forwarded)
 	switch {
 	case err == nil:
 		return res.Msg, nil
-	case oldnode.Refused(msg, err):
+	case spec.TooOld(msg, err):
 		return nil, fmt.Errorf("%w (the leader has an older version)", fault.ErrFormat)
 	case connect.IsWireError(err): // the leader's own answer, refusals included
 		return nil, err
@@ -115,11 +114,10 @@ func (l *Leader) setCaller(ctx context.Context, h http.Header) {
 	}
 }
 
-// isForwarded reports whether a request is a write that another node forwards. Init is never forwarded, because it is for the node
-// that it was sent to.
+// isForwarded reports whether a request is a write that another node forwards.
 func isForwarded(r *http.Request) bool {
-	class := procedures[r.URL.Path].class
-	return r.Header.Get(headerNodeID) != "" && (class == writes || class == revocations) && r.URL.Path != keyquorumv1connect.ClusterServiceInitProcedure
+	p, ok := procedures[r.URL.Path]
+	return ok && p.Class.Writes() && !p.Founding && r.Header.Get(headerNodeID) != ""
 }
 
 // forwardedBy returns the true caller of a forwarded request. Only a member may forward one, and only under its own name and id.

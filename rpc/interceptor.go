@@ -71,7 +71,7 @@ func (g *guard) serve(
 			return "", err
 		}
 		// The log refuses a write of a revoked API token. A read may have waited since the token was revoked.
-		if class := procedures[in.procedure].class; class != writes && class != revocations {
+		if !procedures[in.procedure].Class.Writes() {
 			if err := Reauthorize(ctx); err != nil {
 				return "", err
 			}
@@ -145,15 +145,12 @@ func (g *guard) prepare(ctx context.Context, in incoming) (err error) {
 	// Only the node that checks the API token's limits may unwrap. An older node finds no user in a wrapped token, and
 	// forwards it unchecked.
 	if !c.forwarded {
-		unwrap(in.msg)
+		p.unwrap(in.msg)
 	}
 	if p.check != nil {
 		if err := p.check(in.msg); err != nil {
 			return err
 		}
-	}
-	if err := g.checkSender(ctx, in.msg); err != nil {
-		return err
 	}
 	if err := p.scope(&c.who.limits, in.msg); err != nil {
 		return err
@@ -163,7 +160,10 @@ func (g *guard) prepare(ctx context.Context, in incoming) (err error) {
 		return err
 	}
 	c.origin = fsm.Origin{Actor: c.who.actor, Source: host(in.source), Node: g.node}
-	return c.who.checkFieldRoles(in.msg)
+	if p.permit != nil {
+		return p.permit(ctx, g, in.msg)
+	}
+	return nil
 }
 
 // panicError is a panic of the code that answers requests.

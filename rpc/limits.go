@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 )
 
 // Limits are the most requests at a time of each class. A request counts until its answer is sent, so answers that nobody reads are
@@ -54,28 +56,19 @@ const maxRefusals = 1024
 // streamKind names the limit on streams.
 const streamKind = "stream"
 
-// class groups the procedures that share a limit on the requests at a time.
-type class int
-
+// The classes of requests that only nodes send. They continue those of rpcspec.
 const (
-	reads class = iota
-	writes
-	revocations
-	bulk
-	sessions
-	follows
-	streams
-	forwards // writes that other nodes forward
+	forwards = rpcspec.Classes + iota // writes that other nodes forward
 	forwardedRevocations
 	peers
 	ticks
 	applied
-	classes // how many there are
+	classes // higher than every class
 )
 
 // limit counts the requests at a time of one class. It has no lock, as every request uses it.
 type limit struct {
-	class class
+	class rpcspec.Class
 	name  string
 	most  int64
 	taken atomic.Int64
@@ -84,22 +77,23 @@ type limit struct {
 }
 
 // newLimits returns the limit of each class.
-func newLimits(l Limits) (all [classes]*limit) {
-	toPeers := cmp.Or(l.Peers, 256)
-	for c, bound := range map[class]struct {
-		name string
-		most int
-	}{
-		reads: {"read", cmp.Or(l.Reads, 2048)}, writes: {"write", cmp.Or(l.Writes, 1024)}, revocations: {"revocation", cmp.Or(l.Revocations, 512)},
-		bulk: {"bulk", cmp.Or(l.Bulk, 64)}, follows: {"follow", cmp.Or(l.Follows, 16384)}, forwards: {"forwarded", cmp.Or(l.Forwards, 1024)},
-		streams:              {streamKind, cmp.Or(l.Streams, 1024)},
-		sessions:             {"sessions", cmp.Or(l.Bulk, 512)},
-		forwardedRevocations: {"forwarded revocation", cmp.Or(l.Forwards, 1024)},
-
-		peers: {"peer", toPeers}, ticks: {"tick", toPeers}, applied: {"applied", toPeers},
-	} {
-		all[c] = newLimit(bound.name, bound.most)
-		all[c].class = c
+func newLimits(l Limits) map[rpcspec.Class]*limit {
+	all := map[rpcspec.Class]*limit{
+		rpcspec.Read:         newLimit("read", cmp.Or(l.Reads, 2048)),
+		rpcspec.Write:        newLimit("write", cmp.Or(l.Writes, 1024)),
+		rpcspec.Revocation:   newLimit("revocation", cmp.Or(l.Revocations, 512)),
+		rpcspec.Bulk:         newLimit("bulk", cmp.Or(l.Bulk, 64)),
+		rpcspec.Sessions:     newLimit("sessions", cmp.Or(l.Bulk, 512)),
+		rpcspec.Follow:       newLimit("follow", cmp.Or(l.Follows, 16384)),
+		rpcspec.Stream:       newLimit(streamKind, cmp.Or(l.Streams, 1024)),
+		forwards:             newLimit("forwarded", cmp.Or(l.Forwards, 1024)),
+		forwardedRevocations: newLimit("forwarded revocation", cmp.Or(l.Forwards, 1024)),
+		peers:                newLimit("peer", cmp.Or(l.Peers, 256)),
+		ticks:                newLimit("tick", cmp.Or(l.Peers, 256)),
+		applied:              newLimit("applied", cmp.Or(l.Peers, 256)),
+	}
+	for class, limit := range all {
+		limit.class = class
 	}
 	return all
 }

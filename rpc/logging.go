@@ -93,8 +93,8 @@ func topField(err error) string {
 // knownFields has the names of all fields of requests.
 var knownFields = func() map[string]bool {
 	known := make(map[string]bool)
-	for _, m := range methods {
-		fields := m.Input().Fields()
+	for _, p := range procedures {
+		fields := p.Method.Input().Fields()
 		for i := range fields.Len() {
 			known[fields.Get(i).JSONName()] = true
 		}

@@ -59,7 +59,7 @@ func newMetrics(reg prometheus.Registerer, overload *Overload) *metrics {
 		}),
 	}
 	// These are there from the start, at zero.
-	for _, p := range append(slices.Collect(maps.Keys(methods)), forwarded) {
+	for _, p := range append(slices.Collect(maps.Keys(procedures)), forwarded) {
 		for _, code := range []string{"ok", "unavailable", "unknown", "internal", "resource_exhausted"} {
 			m.requests.WithLabelValues(p, code)
 		}

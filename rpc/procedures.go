@@ -1,26 +1,38 @@
 package rpc
 
 import (
+	"context"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/keyquorum/keyquorum/internal/identity"
-	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
-	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1/peerv1connect"
-	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
-	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
+	"github.com/keyquorum/keyquorum/internal/secret"
+	peer "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1/peerv1connect"
+	api "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
-// procedure is what the server knows about an RPC besides its proto.
+// procedure is what a node enforces for an RPC.
 type procedure struct {
-	class class
-	// roles may call it: a caller needs one of them.
+	// RPC has the facts that clients need too. It is filled in from rpcspec.All.
+	rpcspec.RPC
+
+	// roles may call the RPC: a caller needs one of them.
 	roles []identity.Role
-	// scope enforces the limits of the caller's API token. It must not be nil.
+	// scope enforces the limits of the caller's API token. It is required.
 	scope scope
-	// check returns an error if a request is not valid; nil if all are.
+	// check returns an error if a request is not valid. It is nil if the request has nothing to check.
 	check func(msg any) error
+	// permit, if set, refuses a request that this caller may not send although it has one of the roles.
+	permit func(ctx context.Context, g *guard, msg any) error
+	// pasted names a field with a token or an id that people copy and paste: see unwrap.
+	pasted protoreflect.Name
+	// maxBody, if set, allows a larger body than usual. Such a large request counts as rpcspec.Bulk.
+	maxBody int64
+	// inline lets the reader of a stream serve a call itself. The service must call WillWait before it blocks.
+	inline bool
 }
 
 // anyRole is for procedures that every known caller may call.
@@ -42,105 +54,103 @@ var (
 	founder = []identity.Role{identity.Operator, identity.Node}
 )
 
-// procedures has a row for each RPC. Nobody may call what has none.
-var procedures = map[string]procedure{
-	keyquorumv1connect.TokenServiceIssueProcedure:       {writes, issuer, scoped(limitIssue), checked(checkIssue)},
-	keyquorumv1connect.TokenServiceVerifyProcedure:      {reads, verifier, anyLimits, checked(checkVerify)},
-	keyquorumv1connect.TokenServiceVerifyBatchProcedure: {bulk, verifier, anyLimits, checked(checkVerify)},
-	keyquorumv1connect.TokenServiceRevokeProcedure:      {revocations, revoker, scoped(limitRevoke), checked(checkRevoke)},
-	keyquorumv1connect.TokenServiceSessionsProcedure:    {sessions, viewer, scoped(limitUser), checked(checkUser)},
+// procedures has a row for each RPC, by its path. An RPC without a row is not served.
+var procedures = withSpecs(map[string]procedure{
+	api.TokenServiceIssueProcedure:       {roles: issuer, scope: scoped(limitIssue), check: checked(checkIssue), pasted: "renews_key_id"},
+	api.TokenServiceVerifyProcedure:      {roles: verifier, scope: anyLimits, check: checked(checkVerify), inline: true},
+	api.TokenServiceVerifyBatchProcedure: {roles: verifier, scope: anyLimits, check: checked(checkVerify), inline: true, maxBody: maxBatchBody},
+	api.TokenServiceRevokeProcedure:      {roles: revoker, scope: scoped(limitRevoke), check: checked(checkRevoke), pasted: "token"},
+	api.TokenServiceSessionsProcedure:    {roles: viewer, scope: scoped(limitUser), check: checked(checkUser)},
 
-	keyquorumv1connect.LoginServiceLoginProcedure:   {writes, issuer, scoped(limitIssue), checked(checkLogin)},
-	keyquorumv1connect.LoginServiceRefreshProcedure: {writes, refresher, scoped(limitRefresh), checked(checkRefresh)},
-	keyquorumv1connect.LoginServiceAdoptProcedure:   {writes, issuer, scoped(limitIssue), checked(checkAdopt)},
-	keyquorumv1connect.LoginServiceRevokeOthersProcedure: {
-		revocations, revoker, scoped(limitUser), checked(checkRevokeOthers),
-	},
-	keyquorumv1connect.LoginServiceSetClaimsProcedure: {
-		revocations, issuer, scoped(limitSetClaims), checked(checkSetClaims),
-	},
+	api.LoginServiceLoginProcedure:        {roles: issuer, scope: scoped(limitIssue), check: checked(checkLogin)},
+	api.LoginServiceRefreshProcedure:      {roles: refresher, scope: scoped(limitRefresh), check: checked(checkRefresh), pasted: "refresh_token"},
+	api.LoginServiceAdoptProcedure:        {roles: issuer, scope: scoped(limitIssue), check: checked(checkAdopt)},
+	api.LoginServiceRevokeOthersProcedure: {roles: revoker, scope: scoped(limitUser), check: checked(checkRevokeOthers)},
+	api.LoginServiceSetClaimsProcedure:    {roles: issuer, scope: scoped(limitSetClaims), check: checked(checkSetClaims), permit: permitRevokePlain},
 
-	keyquorumv1connect.LeaseServiceFollowProcedure: {follows, verifier, anyLimits, checked(checkFollow)},
-	keyquorumv1connect.WatchServiceAliveProcedure:  {reads, verifier, anyLimits, checked(checkAlive)},
+	api.LeaseServiceFollowProcedure: {roles: verifier, scope: anyLimits, check: checked(checkFollow)},
+	api.WatchServiceAliveProcedure:  {roles: verifier, scope: anyLimits, check: checked(checkAlive)},
+	api.CallServiceStreamProcedure:  {roles: anyRole, scope: anyLimits}, // each call is checked by its own row
 
-	keyquorumv1connect.CallServiceStreamProcedure: {streams, anyRole, anyLimits, nil}, // each call has its own row
+	api.SessionServiceListProcedure:            {roles: operator, scope: noLimits, check: checked(checkListSessions), pasted: "page_token"},
+	api.SessionServiceRotateProcedure:          {roles: revoker, scope: scoped(limitUser), check: checked(checkRotate)},
+	api.SessionServiceRevokeEverybodyProcedure: {roles: operator, scope: noLimits},
 
-	keyquorumv1connect.SessionServiceListProcedure:            {bulk, operator, noLimits, checked(checkListSessions)},
-	keyquorumv1connect.SessionServiceRotateProcedure:          {writes, revoker, scoped(limitUser), checked(checkRotate)},
-	keyquorumv1connect.SessionServiceRevokeEverybodyProcedure: {revocations, operator, noLimits, nil},
+	api.ClusterServiceInitProcedure:               {roles: founder, scope: noLimits, check: checked(checkInit)},
+	api.ClusterServiceStatusProcedure:             {roles: operator, scope: noLimits},
+	api.ClusterServiceMembersProcedure:            {roles: anyRole, scope: anyLimits},
+	api.ClusterServiceRemoveProcedure:             {roles: operator, scope: noLimits, check: checked(checkRemove)},
+	api.ClusterServiceTransferLeadershipProcedure: {roles: operator, scope: noLimits, check: checked(checkTransfer)},
+	api.ClusterServiceSetTimeProcedure:            {roles: operator, scope: noLimits},
 
-	keyquorumv1connect.ClusterServiceInitProcedure:               {writes, founder, noLimits, checked(checkInit)},
-	keyquorumv1connect.ClusterServiceStatusProcedure:             {reads, operator, noLimits, nil},
-	keyquorumv1connect.ClusterServiceMembersProcedure:            {reads, anyRole, anyLimits, nil},
-	keyquorumv1connect.ClusterServiceRemoveProcedure:             {writes, operator, noLimits, checked(checkRemove)},
-	keyquorumv1connect.ClusterServiceTransferLeadershipProcedure: {writes, operator, noLimits, checked(checkTransfer)},
-	keyquorumv1connect.ClusterServiceSetTimeProcedure:            {writes, operator, noLimits, nil},
+	api.UpgradeServiceUpgradeProcedure:     {roles: operator, scope: noLimits},
+	api.RecoveryServiceRecoverProcedure:    {roles: founder, scope: noLimits, maxBody: maxRecoverBody},
+	api.BackupServiceCreateBackupProcedure: {roles: operator, scope: noLimits},
 
-	keyquorumv1connect.UpgradeServiceUpgradeProcedure:  {writes, operator, noLimits, nil},
-	keyquorumv1connect.RecoveryServiceRecoverProcedure: {bulk, founder, noLimits, nil},
+	api.SettingsServiceGetSettingsProcedure:    {roles: operator, scope: noLimits},
+	api.SettingsServiceUpdateSettingsProcedure: {roles: operator, scope: noLimits, check: checked(checkUpdateSettings)},
 
-	keyquorumv1connect.SettingsServiceGetSettingsProcedure:    {reads, operator, noLimits, nil},
-	keyquorumv1connect.SettingsServiceUpdateSettingsProcedure: {writes, operator, noLimits, checked(checkUpdateSettings)},
+	api.KeyringServiceKeyringStatusProcedure:   {roles: operator, scope: noLimits},
+	api.KeyringServiceRetireMasterKeyProcedure: {roles: operator, scope: noLimits, check: checked(checkRetireMasterKey)},
 
-	keyquorumv1connect.KeyringServiceKeyringStatusProcedure:   {bulk, operator, noLimits, nil}, // it asks all members
-	keyquorumv1connect.KeyringServiceRetireMasterKeyProcedure: {writes, operator, noLimits, checked(checkRetireMasterKey)},
+	api.InspectServiceActivityProcedure:     {roles: metricsRoles, scope: noLimits},
+	api.InspectServiceUserSessionsProcedure: {roles: viewer, scope: scoped(limitUser), check: checked(checkUser)},
 
-	keyquorumv1connect.BackupServiceCreateBackupProcedure: {bulk, operator, noLimits, nil},
+	api.AuditServiceListProcedure: {roles: auditor, scope: noLimits, check: checked(checkPage)},
+	api.AuditServiceHeadProcedure: {roles: auditor, scope: noLimits},
 
-	keyquorumv1connect.InspectServiceActivityProcedure:     {bulk, metricsRoles, noLimits, nil},
-	keyquorumv1connect.InspectServiceUserSessionsProcedure: {sessions, viewer, scoped(limitUser), checked(checkUser)},
+	api.AccessServiceCreateAPITokenProcedure: {roles: operator, scope: noLimits, check: checked(checkCreateAPIToken)},
+	api.AccessServiceListAPITokensProcedure:  {roles: operator, scope: noLimits},
+	api.AccessServiceRevokeAPITokenProcedure: {roles: operator, scope: noLimits, check: checked(checkRevokeAPIToken), pasted: "id"},
 
-	keyquorumv1connect.AuditServiceListProcedure: {bulk, auditor, noLimits, checked(checkPage)},
+	peer.ClockServiceClockProcedure:           amongNodes(peers, procedure{}),
+	peer.FreshnessServiceTickProcedure:        amongNodes(ticks, procedure{check: checked(checkNodeID), permit: permitMember}),
+	peer.FreshnessServiceAppliedProcedure:     amongNodes(applied, procedure{}),
+	peer.MembershipServiceNodeStatusProcedure: amongNodes(peers, procedure{}),
+	peer.MembershipServiceChallengeProcedure:  amongNodes(peers, procedure{}),
+	peer.MembershipServiceJoinProcedure:       amongNodes(peers, procedure{check: checked(checkJoin), permit: permitJoin}),
+	peer.AuditServiceAuditRecordsProcedure:    amongNodes(peers, procedure{check: checked(checkNodeID), permit: permitMember}),
+})
 
-	keyquorumv1connect.AuditServiceHeadProcedure: {reads, auditor, noLimits, nil},
-
-	keyquorumv1connect.AccessServiceCreateAPITokenProcedure: {revocations, operator, noLimits, checked(checkCreateAPIToken)},
-	keyquorumv1connect.AccessServiceListAPITokensProcedure:  {bulk, operator, noLimits, nil},
-	keyquorumv1connect.AccessServiceRevokeAPITokenProcedure: {revocations, operator, noLimits, checked(checkRevokeAPIToken)},
-
-	peerv1connect.ClockServiceClockProcedure:           {peers, nodesOnly, noLimits, nil},
-	peerv1connect.FreshnessServiceTickProcedure:        {ticks, nodesOnly, noLimits, checked(checkNodeID)},
-	peerv1connect.FreshnessServiceAppliedProcedure:     {applied, nodesOnly, noLimits, nil},
-	peerv1connect.MembershipServiceNodeStatusProcedure: {peers, nodesOnly, noLimits, nil},
-	peerv1connect.MembershipServiceChallengeProcedure:  {peers, nodesOnly, noLimits, nil},
-	peerv1connect.MembershipServiceJoinProcedure:       {peers, nodesOnly, noLimits, checked(checkJoin)},
-	peerv1connect.AuditServiceAuditRecordsProcedure:    {peers, nodesOnly, noLimits, checked(checkNodeID)},
+// amongNodes completes the row of an RPC that only nodes call. Clients do not know it, so rpcspec has no row for it.
+func amongNodes(class rpcspec.Class, p procedure) procedure {
+	p.Class, p.roles, p.scope = class, nodesOnly, noLimits
+	return p
 }
 
-// checked adapts the check of one kind of request, or of all that have the methods of Req.
+// withSpecs adds the facts of rpcspec.All to the rows. It leaves out a row that has no class then.
+func withSpecs(rows map[string]procedure) map[string]*procedure {
+	all := make(map[string]*procedure)
+	for path, p := range rows {
+		p.Path, p.Method = path, rpcspec.Method(path)
+		if spec := rpcspec.Taking(p.Method.Input()); spec.Path == path {
+			p.RPC = *spec
+		}
+		if p.Class != 0 {
+			all[path] = &p
+		}
+	}
+	return all
+}
+
+// checked adapts the check of one type of request, or of all types that have the methods of Req.
 func checked[Req any](check func(Req) error) func(any) error {
 	return func(msg any) error { return check(msg.(Req)) } //nolint:forcetypeassert // connect decodes into no other type
 }
 
-// methods returns the descriptor of each RPC by its procedure, which is the path that it is served at.
-var methods = func() map[string]protoreflect.MethodDescriptor {
-	all := make(map[string]protoreflect.MethodDescriptor)
-	for _, file := range []protoreflect.FileDescriptor{
-		v1.File_keyquorum_v1_recovery_proto, v1.File_keyquorum_v1_inspect_proto,
-		v1.File_keyquorum_v1_backup_proto, v1.File_keyquorum_v1_login_proto,
-		v1.File_keyquorum_v1_token_proto, v1.File_keyquorum_v1_session_proto, v1.File_keyquorum_v1_lease_proto, v1.File_keyquorum_v1_cluster_proto,
-		v1.File_keyquorum_v1_upgrade_proto, v1.File_keyquorum_v1_watch_proto, v1.File_keyquorum_v1_call_proto,
-		v1.File_keyquorum_v1_access_proto, v1.File_keyquorum_v1_audit_proto, peerv1.File_keyquorum_peer_v1_peer_proto,
-	} {
-		for s := range file.Services().Len() {
-			service := file.Services().Get(s)
-			for m := range service.Methods().Len() {
-				method := service.Methods().Get(m)
-				all["/"+string(service.FullName())+"/"+string(method.Name())] = method
-			}
-		}
+// unwrap removes "Bearer ", quotes and white space from around the pasted field of a request.
+//
+// Names of users and sessions stay as they are, as such characters can be part of them. So does a token to verify:
+// callers cache, compare and pass on the text that was called valid, so a token must have only one valid spelling.
+func (p *procedure) unwrap(msg proto.Message) {
+	if p.pasted == "" {
+		return
 	}
-	return all
-}()
-
-// procedureOf has the procedure of each type of request; no two procedures share one.
-var procedureOf = func() map[protoreflect.FullName]string {
-	of := make(map[protoreflect.FullName]string)
-	for procedure, method := range methods {
-		of[method.Input().FullName()] = procedure
+	m, field := msg.ProtoReflect(), p.Method.Input().Fields().ByName(p.pasted)
+	if bare := secret.Unwrap(m.Get(field).String()); bare != "" { // an empty field has another meaning
+		m.Set(field, protoreflect.ValueOfString(bare))
 	}
-	return of
-}()
+}
 
-// isPeer reports whether a procedure is one that the nodes of a cluster call at each other.
+// isPeer reports whether a procedure is one that only the nodes of a cluster call.
 func isPeer(procedure string) bool { return strings.HasPrefix(procedure, "/keyquorum.peer.") }

@@ -17,9 +17,9 @@ const maxReflectionMessage = 4 << 10
 
 // publicServices has the sorted names of the services that are not only for nodes.
 var publicServices = func() (names []string) {
-	for procedure, method := range methods {
-		if !isPeer(procedure) {
-			names = append(names, string(method.Parent().FullName()))
+	for path, p := range procedures {
+		if !isPeer(path) {
+			names = append(names, string(p.Method.Parent().FullName()))
 		}
 	}
 	slices.Sort(names)
@@ -34,12 +34,12 @@ func mountReflection(mux *http.ServeMux, e *edge, g *guard) {
 	opts := connect.WithHandlerOptions(
 		connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(maxReflectionMessage),
 		connect.WithInterceptors(g, questionGuard{edge: e, route: like}))
-	mount := func(path string, h http.Handler) {
+	handle := func(path string, h http.Handler) {
 		mux.Handle(path, h)
 		e.routes[path+"ServerReflectionInfo"] = like
 	}
-	mount(grpcreflect.NewHandlerV1(reflector, opts))
-	mount(grpcreflect.NewHandlerV1Alpha(reflector, opts))
+	handle(grpcreflect.NewHandlerV1(reflector, opts))
+	handle(grpcreflect.NewHandlerV1Alpha(reflector, opts))
 }
 
 // questionGuard is an interceptor that applies the edge's checks to each message of a reflection stream.

@@ -17,11 +17,10 @@ import (
 
 func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
 	unrestricted := []string{"Verify", "VerifyBatch", "Follow", "Alive", "Members", "Stream"} // its calls have scopes
-	for name, method := range methods {
-		scope := procedures[name].scope
+	for name, p := range procedures {
+		scope, method := p.scope, p.Method
 		if scope == nil {
-			t.Errorf("%s has no scope in procedures", name)
-			continue
+			continue // TestEachRPCHasItsRules reports it
 		}
 		kind, err := protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())
 		if err != nil {

@@ -14,29 +14,24 @@ import (
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
-// Services are the implementations of all services. They get only valid requests.
+// Services are the implementations of all services. They get only valid requests. A service that is nil is not served.
 type Services struct {
 	Tokens   keyquorumv1connect.TokenServiceHandler
 	Sessions keyquorumv1connect.SessionServiceHandler
 	Leases   keyquorumv1connect.LeaseServiceHandler
 	Cluster  keyquorumv1connect.ClusterServiceHandler
-	Recovery keyquorumv1connect.RecoveryServiceHandler // optional
+	Recovery keyquorumv1connect.RecoveryServiceHandler
 	Settings keyquorumv1connect.SettingsServiceHandler
 	Keyring  keyquorumv1connect.KeyringServiceHandler
 	Access   keyquorumv1connect.AccessServiceHandler
 	Audit    keyquorumv1connect.AuditServiceHandler
-	// Watches is optional.
-	Watches keyquorumv1connect.WatchServiceHandler
-	// Inspect is optional.
-	Inspect keyquorumv1connect.InspectServiceHandler
-	// Backup is optional.
-	Backup keyquorumv1connect.BackupServiceHandler
-	// Upgrade is not served if it is nil.
-	Upgrade keyquorumv1connect.UpgradeServiceHandler
-	// Logins is not served if it is nil.
-	Logins keyquorumv1connect.LoginServiceHandler
+	Watches  keyquorumv1connect.WatchServiceHandler
+	Inspect  keyquorumv1connect.InspectServiceHandler
+	Backup   keyquorumv1connect.BackupServiceHandler
+	Upgrade  keyquorumv1connect.UpgradeServiceHandler
+	Logins   keyquorumv1connect.LoginServiceHandler
 
-	// The services that the nodes of a cluster call at each other.
+	// The services that only the nodes of a cluster call.
 	Clock      peerv1connect.ClockServiceHandler
 	Freshness  peerv1connect.FreshnessServiceHandler
 	Membership peerv1connect.MembershipServiceHandler
@@ -44,35 +39,29 @@ type Services struct {
 }
 
 func (s Services) mount(mux *http.ServeMux, opts connect.HandlerOption) {
-	mux.Handle(keyquorumv1connect.NewTokenServiceHandler(s.Tokens, opts))
-	mux.Handle(keyquorumv1connect.NewSessionServiceHandler(s.Sessions, opts))
-	mux.Handle(keyquorumv1connect.NewLeaseServiceHandler(s.Leases, opts))
-	mux.Handle(keyquorumv1connect.NewClusterServiceHandler(s.Cluster, opts))
-	if s.Recovery != nil {
-		mux.Handle(keyquorumv1connect.NewRecoveryServiceHandler(s.Recovery, opts))
-	}
-	mux.Handle(keyquorumv1connect.NewSettingsServiceHandler(s.Settings, opts))
-	mux.Handle(keyquorumv1connect.NewKeyringServiceHandler(s.Keyring, opts))
-	mux.Handle(keyquorumv1connect.NewAccessServiceHandler(s.Access, opts))
-	mux.Handle(keyquorumv1connect.NewAuditServiceHandler(s.Audit, opts))
-	if s.Logins != nil {
-		mux.Handle(keyquorumv1connect.NewLoginServiceHandler(s.Logins, opts))
-	}
-	if s.Watches != nil {
-		mux.Handle(keyquorumv1connect.NewWatchServiceHandler(s.Watches, opts))
-	}
-	if s.Inspect != nil {
-		mux.Handle(keyquorumv1connect.NewInspectServiceHandler(s.Inspect, opts))
-	}
-	if s.Backup != nil {
-		mux.Handle(keyquorumv1connect.NewBackupServiceHandler(s.Backup, opts))
-	}
-	mux.Handle(peerv1connect.NewClockServiceHandler(s.Clock, opts))
-	mux.Handle(peerv1connect.NewFreshnessServiceHandler(s.Freshness, opts))
-	mux.Handle(peerv1connect.NewMembershipServiceHandler(s.Membership, opts))
-	mux.Handle(peerv1connect.NewAuditServiceHandler(s.PeerAudit, opts))
-	if s.Upgrade != nil {
-		mux.Handle(keyquorumv1connect.NewUpgradeServiceHandler(s.Upgrade, opts))
+	mount(mux, opts, s.Tokens, keyquorumv1connect.NewTokenServiceHandler)
+	mount(mux, opts, s.Sessions, keyquorumv1connect.NewSessionServiceHandler)
+	mount(mux, opts, s.Leases, keyquorumv1connect.NewLeaseServiceHandler)
+	mount(mux, opts, s.Cluster, keyquorumv1connect.NewClusterServiceHandler)
+	mount(mux, opts, s.Recovery, keyquorumv1connect.NewRecoveryServiceHandler)
+	mount(mux, opts, s.Settings, keyquorumv1connect.NewSettingsServiceHandler)
+	mount(mux, opts, s.Keyring, keyquorumv1connect.NewKeyringServiceHandler)
+	mount(mux, opts, s.Access, keyquorumv1connect.NewAccessServiceHandler)
+	mount(mux, opts, s.Audit, keyquorumv1connect.NewAuditServiceHandler)
+	mount(mux, opts, s.Watches, keyquorumv1connect.NewWatchServiceHandler)
+	mount(mux, opts, s.Inspect, keyquorumv1connect.NewInspectServiceHandler)
+	mount(mux, opts, s.Backup, keyquorumv1connect.NewBackupServiceHandler)
+	mount(mux, opts, s.Upgrade, keyquorumv1connect.NewUpgradeServiceHandler)
+	mount(mux, opts, s.Logins, keyquorumv1connect.NewLoginServiceHandler)
+	mount(mux, opts, s.Clock, peerv1connect.NewClockServiceHandler)
+	mount(mux, opts, s.Freshness, peerv1connect.NewFreshnessServiceHandler)
+	mount(mux, opts, s.Membership, peerv1connect.NewMembershipServiceHandler)
+	mount(mux, opts, s.PeerAudit, peerv1connect.NewAuditServiceHandler)
+}
+
+func mount[S any](mux *http.ServeMux, opts connect.HandlerOption, service S, newHandler func(S, ...connect.HandlerOption) (string, http.Handler)) {
+	if any(service) != nil {
+		mux.Handle(newHandler(service, opts))
 	}
 }
 

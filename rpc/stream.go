@@ -131,7 +131,7 @@ func (s *stream) dispatch(ctx context.Context, msg *v1.StreamRequest) (reading b
 		switch {
 		case err != nil:
 			s.out.send(reply{msg: failure(m.GetId(), err)})
-		case job.method.quick && len(msg.GetCalls()) == 1 && len(m.GetRequest()) <= maxInline:
+		case job.method.inline && len(msg.GetCalls()) == 1 && len(m.GetRequest()) <= maxInline:
 			job.call.willWait = func() {
 				reading, job.call.willWait = false, nil
 				s.startReader(ctx)
@@ -172,10 +172,10 @@ func (s *stream) admit(ctx context.Context, m *v1.StreamRequest_Call) (*streamed
 		err := connect.NewError(connect.CodeUnimplemented, errors.New("procedure: send it as a request of its own"))
 		return nil, withRequestInfo(err, id)
 	}
-	r, to := s.opening.request, s.edge.routes[method.route]
+	r, to := s.opening.request, s.edge.routes[method.Path]
 	job := &streamedCall{msg: m, method: method, limit: to.limit}
 	c := &job.call
-	*c = call{id: id, kind: to.limit.name, writes: to.limit.class == writes}
+	*c = call{id: id, kind: to.limit.name, writes: method.Class.Writes()}
 	if err := s.acquire(r, c, to, len(m.GetRequest())); err != nil {
 		s.edge.reportRefusal(r, m.GetProcedure(), c, err.Code().String())
 		return nil, withRequestInfo(err, id)
@@ -192,7 +192,7 @@ func (s *stream) admit(ctx context.Context, m *v1.StreamRequest_Call) (*streamed
 	s.cancels[m.GetId()] = job.cancel
 	s.mu.Unlock()
 	s.edge.metrics.inFlight.Inc()
-	if method.prompt {
+	if method.prompt() {
 		s.out.expect()
 	}
 	return job, nil
@@ -250,7 +250,7 @@ func (s *stream) serve(job *streamedCall) {
 	delete(s.cancels, id)
 	s.mu.Unlock()
 	job.cancel()
-	s.out.send(reply{msg: answer, expected: job.method.prompt, sent: func() { s.release(job) }})
+	s.out.send(reply{msg: answer, expected: job.method.prompt(), sent: func() { s.release(job) }})
 }
 
 // keepOpen postpones the idle timeout, unless the stream is closing.

@@ -5,40 +5,38 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	procs "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 )
 
 // streamedMethod is a procedure that can be called on a stream.
 type streamedMethod struct {
-	// route names the procedure whose roles and limit apply.
-	route string
-	// quick methods call WillWait before they block.
-	quick bool
-	// prompt methods reply as soon as they can, unlike a long poll.
-	prompt     bool
+	*procedure
+
 	newRequest func() proto.Message
 	serve      func(context.Context, proto.Message) (proto.Message, error)
 }
 
-// streamedMethods returns the procedures of a stream by their paths. Callers can repeat each of them, so a broken
-// stream never leaves an outcome unknown.
+// prompt reports whether the method replies as soon as it can, unlike a long poll.
+func (m streamedMethod) prompt() bool { return m.Class != rpcspec.Follow }
+
+// streamedMethods returns the implementation of each RPC that rpcspec marks as Streamed, by its path.
 func (s Services) streamedMethods() map[string]streamedMethod {
 	all := make(map[string]streamedMethod)
 	if s.Tokens != nil {
-		addMethod(all, procs.TokenServiceVerifyProcedure, s.Tokens.Verify)
-		addMethod(all, procs.TokenServiceVerifyBatchProcedure, s.Tokens.VerifyBatch)
-		addMethod(all, procs.TokenServiceIssueProcedure, s.Tokens.Issue)
+		addMethod(all, s.Tokens.Verify)
+		addMethod(all, s.Tokens.VerifyBatch)
+		addMethod(all, s.Tokens.Issue)
 	}
 	if s.Logins != nil {
-		addMethod(all, procs.LoginServiceLoginProcedure, s.Logins.Login)
-		addMethod(all, procs.LoginServiceRefreshProcedure, s.Logins.Refresh)
-		addMethod(all, procs.LoginServiceAdoptProcedure, s.Logins.Adopt)
+		addMethod(all, s.Logins.Login)
+		addMethod(all, s.Logins.Refresh)
+		addMethod(all, s.Logins.Adopt)
 	}
 	if s.Leases != nil {
-		addMethod(all, procs.LeaseServiceFollowProcedure, s.Leases.Follow)
+		addMethod(all, s.Leases.Follow)
 	}
 	if s.Watches != nil {
-		addMethod(all, procs.WatchServiceAliveProcedure, s.Watches.Alive)
+		addMethod(all, s.Watches.Alive)
 	}
 	return all
 }
@@ -49,15 +47,10 @@ type messagePointer[M any] interface {
 	proto.Message
 }
 
-func addMethod[M any, Req messagePointer[M], Res proto.Message](
-	to map[string]streamedMethod, path string, serve func(context.Context, Req) (Res, error),
-) {
-	route := path
-	if path == procs.TokenServiceVerifyBatchProcedure { // as for a request of this size
-		route = procs.TokenServiceVerifyProcedure
-	}
+func addMethod[M any, Req messagePointer[M], Res proto.Message](to map[string]streamedMethod, serve func(context.Context, Req) (Res, error)) {
+	path := rpcspec.Of(Req(nil)).Path
 	to[path] = streamedMethod{
-		route: route, quick: route == procs.TokenServiceVerifyProcedure, prompt: procedures[path].class != follows,
+		procedure:  procedures[path],
 		newRequest: func() proto.Message { return Req(new(M)) },
 		serve: func(ctx context.Context, req proto.Message) (proto.Message, error) {
 			return serve(ctx, req.(Req)) //nolint:forcetypeassert // newRequest made it

@@ -12,12 +12,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keyquorum/keyquorum/internal/certs"
-	"github.com/keyquorum/keyquorum/internal/oldnode"
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // attempt sends the request to a node once. The request must have been counted there.
-func attempt[Req, Res any](ctx context.Context, c *Client, op operation, n *node, until time.Time, req *Req, do procedure[Req, Res]) (*Res, *Error) {
+func attempt[Req, Res any](ctx context.Context, c *Client, op operation, n *node, until time.Time, req *Req, do sender[Req, Res]) (*Res, *Error) {
 	if !until.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, until)
@@ -29,30 +29,27 @@ func attempt[Req, Res any](ctx context.Context, c *Client, op operation, n *node
 	return res, err
 }
 
-func send[Req, Res any](ctx context.Context, c *Client, op operation, n *node, req *Req, do procedure[Req, Res]) (*Res, *Error) {
+func send[Req, Res any](ctx context.Context, c *Client, op operation, n *node, req *Req, do sender[Req, Res]) (*Res, *Error) {
 	var sent atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { sent.Store(false) }, // also after a connection on which nothing could be written
 		GotConn: func(httptrace.GotConnInfo) { sent.Store(true) },
 	})
-	if op.safety != repeatable {
+	if op.Resend != rpcspec.Repeatable {
 		ctx = context.WithValue(ctx, writeKey{}, true)
 	}
-	msg, clients := any(req).(proto.Message), n
-	if oldnode.NeedsJSON(msg) {
-		clients = n.json
-	}
-	res, err := do(clients, ctx, req)
+	res, err := do(ctx, op, n, req)
 	if err == nil && op.kind != bulk && isEmpty(any(res).(proto.Message)) { // lists can be empty
 		err = connect.NewError(connect.CodeInternal, errEmpty)
 	}
 	if err == nil {
 		return res, nil
 	}
+	msg := any(req).(proto.Message)
 	if field := notUTF8(msg); field != "" {
-		return nil, invalid(op.name, field, "is not valid UTF-8")
+		return nil, invalid(op.Name, field, "is not valid UTF-8")
 	}
-	e := explain(op.name, n, msg, err)
+	e := explain(op, n, msg, err)
 	if c.token != nil && e.kind == ErrUnauthenticated {
 		if err := c.token.state.Load().err; err != nil {
 			e.Message += "; the API token's file cannot be used now: " + err.Error()
@@ -66,7 +63,7 @@ func send[Req, Res any](ctx context.Context, c *Client, op operation, n *node, r
 	if !e.unsent && unreadable(err) {
 		e.kind, e.Message = ErrInternal, "the answer cannot be read, or is too long: is there a Keyquorum node at this address?"
 	}
-	if op.safety != repeatable && e.mayBeApplied() {
+	if op.Resend != rpcspec.Repeatable && e.mayBeApplied() {
 		e.kind = ErrOutcomeUnknown
 	}
 	return nil, e
@@ -152,15 +149,15 @@ func (e *Error) mayBeApplied() bool {
 }
 
 // allowsAnother reports whether another node can be asked.
-func (e *Error) allowsAnother(s safety) bool {
+func (e *Error) allowsAnother(resend rpcspec.Resend) bool {
 	if e.limited() {
 		return true
 	}
 	switch e.kind {
 	case ErrUnavailable, ErrDeadlineExceeded, ErrOutcomeUnknown:
-		return e.unsent || s != onceSent || e.unavailable(v1.Unavailable_NO_LEADER)
+		return e.unsent || resend != rpcspec.IfUnsent || e.unavailable(v1.Unavailable_NO_LEADER)
 	}
-	return e.notFromNode() && s == repeatable
+	return e.notFromNode() && resend == rpcspec.Repeatable
 }
 
 // unavailable reports whether a node was unavailable for this reason. Nothing was changed then.
@@ -186,10 +183,10 @@ func (e *Error) notFromNode() bool {
 // combine returns one error for all attempts: the most important one, with the others in Others. That is ErrOutcomeUnknown, else the last
 // answer of a node, else the last failure. After a write with an unknown outcome, a later error does not count: a conflict, for example,
 // can be the effect of that write.
-func combine(failed []*Error, s safety) *Error {
+func combine(failed []*Error, resend rpcspec.Resend) *Error {
 	weight := func(e *Error) int {
 		switch {
-		case s != repeatable && e.kind == ErrOutcomeUnknown:
+		case resend != rpcspec.Repeatable && e.kind == ErrOutcomeUnknown:
 			return 2
 		case e.RequestID != "":
 			return 1

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -163,7 +164,7 @@ func (b *balanced) pick() *node {
 
 // limit returns until when the node has to answer. If another node can be asked, a node does not get much more time than usual.
 func (b *balanced) limit(n *node) time.Time {
-	if b.op.safety == onceSent || b.op.kind == revocation || len(b.c.roster.Load().all) < 2 || !b.c.budget.retry(0) {
+	if b.op.Resend == rpcspec.IfUnsent || b.op.kind == revocation || len(b.c.roster.Load().all) < 2 || !b.c.budget.retry(0) {
 		return b.deadline
 	}
 	now := time.Now()
@@ -171,7 +172,7 @@ func (b *balanced) limit(n *node) time.Time {
 	if !b.deadline.IsZero() {
 		half = now.Add(b.deadline.Sub(now) / 2)
 	}
-	if b.op.safety == checked {
+	if b.op.Resend == rpcspec.Idempotent {
 		return half
 	}
 	return earlier(half, now.Add(max(minTimeout[b.op.kind]<<b.doublings, timeoutFactor*n.usualLatency(b.op.kind, now))))

@@ -4,19 +4,10 @@ import (
 	"context"
 	"sync"
 	"time"
-)
 
-// safety says when a call can be sent again.
-type safety int
+	"google.golang.org/protobuf/proto"
 
-const (
-	// onceSent calls can be sent again only if no node got them.
-	onceSent safety = iota
-	// checked calls can be sent again, because they name the state that they expect or the state that they set. If all attempts fail, the
-	// change may have been made.
-	checked
-	// repeatable calls can be sent again, and a failed one has no effect that matters.
-	repeatable
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 )
 
 // kind groups calls that take a node about the same time.
@@ -45,15 +36,30 @@ const (
 // toLeader reports whether the leader has to do it.
 func (k kind) toLeader() bool { return k == write || k == login || k == revocation || k == founding }
 
-// operation describes a method of the client.
+// operation is an RPC, and the kind of call that the client makes of it.
 type operation struct {
-	name   string
-	safety safety
-	kind   kind
+	*rpcspec.RPC
+
+	kind kind
 }
 
-// procedure is a generated method of a node.
-type procedure[Req, Res any] = func(*node, context.Context, *Req) (*Res, error)
+// kindOfClass has the kind of call for each class of RPCs.
+var kindOfClass = [rpcspec.Classes]kind{
+	rpcspec.Read: quick, rpcspec.Write: write, rpcspec.Revocation: revocation, rpcspec.Bulk: bulk, rpcspec.Sessions: bulk,
+	rpcspec.Follow: following,
+}
+
+// operationOf returns the operation for a request.
+func operationOf(req any) operation {
+	spec := rpcspec.Of(req.(proto.Message)) //nolint:forcetypeassert // as all requests
+	if spec.Founding {
+		return operation{spec, founding}
+	}
+	return operation{spec, kindOfClass[spec.Class]}
+}
+
+// as returns the operation with another kind than its usual one.
+func (op operation) as(k kind) operation { return operation{op.RPC, k} }
 
 // route selects the nodes for a call.
 type route interface {
@@ -62,13 +68,18 @@ type route interface {
 	next(ctx context.Context, last *Error) (n *node, until time.Time)
 }
 
-// call sends a request to one node after another, until one answers, or it is not safe or not useful to continue.
-func call[Req, Res any](ctx context.Context, c *Client, op operation, req *Req, do procedure[Req, Res]) (*Res, error) {
+// call sends a request as its row in rpcspec says. Res must be the RPC's type of response.
+func call[Res, Req any](ctx context.Context, c *Client, req *Req) (*Res, error) {
+	return callAs[Res](ctx, c, operationOf(req), req)
+}
+
+// callAs sends a request to one node after another, until one answers, or it is not safe or not useful to continue.
+func callAs[Res, Req any](ctx context.Context, c *Client, op operation, req *Req) (*Res, error) {
 	c.startDiscovery()
 	deadline := c.deadline(ctx, op)
 	lane := c.lanes[op.kind]
 	if err := lane.acquire(ctx, deadline); err != nil {
-		return nil, notAdmitted(op.name, err)
+		return nil, notAdmitted(op.Name, err)
 	}
 	release, refused := sync.OnceFunc(lane.release), false
 	defer func() {
@@ -81,7 +92,7 @@ func call[Req, Res any](ctx context.Context, c *Client, op operation, req *Req, 
 	r := c.route(op, deadline)
 	var failed []*Error
 	for n, until := r.next(ctx, nil); n != nil; n, until = r.next(ctx, failed[len(failed)-1]) {
-		res, err := attempt(ctx, c, op, n, until, req, do)
+		res, err := attempt(ctx, c, op, n, until, req, exchange[Res, Req])
 		lane.observe(err)
 		refused = err != nil && err.busy()
 		if err == nil {
@@ -92,11 +103,11 @@ func call[Req, Res any](ctx context.Context, c *Client, op operation, req *Req, 
 		}
 		failed = append(failed, err)
 		late := !deadline.IsZero() && !time.Now().Before(deadline)
-		if ctx.Err() != nil || late || !err.allowsAnother(op.safety) {
+		if ctx.Err() != nil || late || !err.allowsAnother(op.Resend) {
 			break
 		}
 	}
-	return nil, combine(failed, op.safety)
+	return nil, combine(failed, op.Resend)
 }
 
 // deadline returns when the call has to be over; zero for no limit.
@@ -147,7 +158,7 @@ func (o *ordered) next(_ context.Context, last *Error) (*node, time.Time) {
 	n := o.nodes[0]
 	o.nodes = o.nodes[1:]
 	n.beginAnyway()
-	if o.deadline.IsZero() || left == 1 || o.op.safety == onceSent || o.op.kind == revocation {
+	if o.deadline.IsZero() || left == 1 || o.op.Resend == rpcspec.IfUnsent || o.op.kind == revocation {
 		return n, o.deadline
 	}
 	return n, time.Now().Add(time.Until(o.deadline) / time.Duration(left))

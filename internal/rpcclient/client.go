@@ -2,10 +2,12 @@
 // line are built on it.
 //
 // A Client gets the addresses of some nodes, and learns the others from them. Every node accepts every request. The client asks the node
-// that seems fastest, and avoids nodes that fail. If a node does not answer, it asks another one, if it is safe to send the request again:
+// that seems fastest, and avoids nodes that fail. If a node does not answer, it asks another one, provided that the request is safe to send
+// again. The column Resend in the table of internal/rpcspec says that for each RPC. In short:
 //
-//   - reads, Issue, Revoke, RevokeEverybody, UpdateSettings and RetireMasterKey always;
-//   - every other change only if no node got it.
+//   - reads, and the writes that issue tokens, are always sent again;
+//   - so are writes that have the same effect twice as once, such as Revoke. If no attempt succeeds, their outcome is unknown;
+//   - the other writes, such as Rotate, are sent again only if no node received them, or if there was no leader.
 //
 // Errors are of type *Error, and errors.Is tells them apart by the variables of this package. For Verify, an invalid token is an answer,
 // not an error.

@@ -159,8 +159,9 @@ var errOtherCluster = errors.New("the node is in another cluster than the other 
 
 // members asks a node for the members; it returns nil if there is no valid answer. The request must have been counted there.
 func (c *Client) members(ctx context.Context, n *node) *membership {
-	res, err := attempt(ctx, c, operation{"Members", repeatable, probing}, n, time.Now().Add(probeTimeout), &v1.MembersRequest{},
-		func(n *node, ctx context.Context, req *v1.MembersRequest) (*v1.MembersResponse, error) {
+	req := new(v1.MembersRequest)
+	res, err := attempt(ctx, c, operationOf(req).as(probing), n, time.Now().Add(probeTimeout), req,
+		func(ctx context.Context, _ operation, n *node, req *v1.MembersRequest) (*v1.MembersResponse, error) {
 			res, err := n.members.Members(ctx, req)
 			if err != nil {
 				return nil, err

@@ -11,7 +11,6 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keyquorum/keyquorum/internal/oldnode"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -133,8 +132,8 @@ func (e *Error) Error() string {
 }
 
 // explain converts an error of a generated client.
-func explain(op string, n *node, req proto.Message, err error) *Error {
-	e := &Error{Op: op, Node: n.address, Message: describe(err), kind: ErrInternal, cause: err}
+func explain(op operation, n *node, req proto.Message, err error) *Error {
+	e := &Error{Op: op.Name, Node: n.address, Message: describe(err), kind: ErrInternal, cause: err}
 	if kind, ok := kinds[connect.CodeOf(err)]; ok {
 		e.kind = kind
 	}
@@ -144,7 +143,7 @@ func explain(op string, n *node, req proto.Message, err error) *Error {
 			e.addDetail(d)
 		}
 	}
-	if e.tooOld = oldnode.Refused(req, err); e.tooOld {
+	if e.tooOld = op.TooOld(req, err); e.tooOld {
 		e.Message = `this feature is unknown at this address: update all nodes, then run "keyquorum upgrade"`
 		if e.kind == ErrInvalidArgument {
 			e.kind = ErrFailedPrecondition

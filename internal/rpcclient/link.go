@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/keyquorum/keyquorum/internal/secret"
@@ -50,35 +49,6 @@ type link struct {
 	// pause is zero unless the last attempt has failed. The next one waits until notBefore.
 	pause     time.Duration
 	notBefore time.Time
-}
-
-// messagePointer is a pointer to the generated message M.
-type messagePointer[M any] interface {
-	*M
-	proto.Message
-}
-
-// streamed returns a procedure that uses the node's stream if there is one, and otherwise unary. Its calls must be
-// repeatable.
-//
-// Proxies end streams at their limits of size and time, so a call whose stream ends is repeated as a request before
-// the node is blamed. Follow is not: behind a load balancer, the request would reach another node.
-func streamed[Req, Res any, PReq messagePointer[Req], PRes messagePointer[Res]](
-	path string, unary procedure[Req, Res],
-) procedure[Req, Res] {
-	return func(n *node, ctx context.Context, req *Req) (*Res, error) {
-		if s := n.link.current(); s != nil {
-			res := new(Res)
-			switch err := s.call(ctx, path, PReq(req), PRes(res)); {
-			case err == nil:
-				return res, nil
-			case errors.Is(err, errStreamEnded) && path != keyquorumv1connect.LeaseServiceFollowProcedure:
-			case !errors.Is(err, errNotStreamed):
-				return nil, n.link.failed(ctx, err)
-			}
-		}
-		return unary(n, ctx, req)
-	}
 }
 
 // failed does for an error on a stream what the transport does for a request.

@@ -14,16 +14,14 @@ import (
 // request that takes over 150 s from the device and back can look like reuse, and the application needs most of that.
 const maxOfferTime = 30 * time.Second
 
-// timely is call within maxOfferTime. The timeout applies if ctx has no deadline.
-func timely[Req, Res any](
-	ctx context.Context, c *Client, name string, timeout time.Duration, req *Req, do procedure[Req, Res],
-) (*Res, error) {
+// callForOffer is call for an RPC that can return a refresh token. The timeout applies if ctx has no deadline.
+func callForOffer[Res, Req any](ctx context.Context, c *Client, timeout time.Duration, req *Req) (*Res, error) {
 	if _, isSet := ctx.Deadline(); isSet || timeout <= 0 {
 		timeout = maxOfferTime
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(timeout, maxOfferTime))
 	defer cancel()
-	return call(ctx, c, operation{name, repeatable, login}, req, do)
+	return callAs[Res](ctx, c, operationOf(req).as(login), req)
 }
 
 // Login begins a session that can refresh. All attempts have one request id, which is random unless req has one.
@@ -32,25 +30,25 @@ func (c *Client) Login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResp
 		req = proto.CloneOf(req)
 		req.RequestId = rand.Text()
 	}
-	return timely(ctx, c, "Login", c.revocationTimeout, req, logIn)
+	return callForOffer[v1.LoginResponse](ctx, c, c.revocationTimeout, req)
 }
 
 // Refresh exchanges a refresh token. It returns ErrConflict if the user has to log in again.
 func (c *Client) Refresh(ctx context.Context, req *v1.RefreshRequest) (*v1.RefreshResponse, error) {
-	return timely(ctx, c, "Refresh", c.timeout, req, refresh)
+	return callForOffer[v1.RefreshResponse](ctx, c, c.timeout, req)
 }
 
 // RevokeOthers ends all sessions of a user but one. It returns when Revoke would.
 func (c *Client) RevokeOthers(ctx context.Context, req *v1.RevokeOthersRequest) (*v1.RevokeOthersResponse, error) {
-	return call(ctx, c, operation{"RevokeOthers", checked, revocation}, req, (*node).RevokeOthers)
+	return call[v1.RevokeOthersResponse](ctx, c, req)
 }
 
 // SetClaims replaces the claims of sessions that can refresh. It returns when Revoke would.
 func (c *Client) SetClaims(ctx context.Context, req *v1.SetClaimsRequest) (*v1.SetClaimsResponse, error) {
-	return call(ctx, c, operation{"SetClaims", checked, revocation}, req, (*node).SetClaims)
+	return call[v1.SetClaimsResponse](ctx, c, req)
 }
 
 // Adopt begins a session for a verified legacy token. It returns ErrConflict if the user has to log in.
 func (c *Client) Adopt(ctx context.Context, req *v1.AdoptRequest) (*v1.AdoptResponse, error) {
-	return timely(ctx, c, "Adopt", c.timeout, req, adopt)
+	return callForOffer[v1.AdoptResponse](ctx, c, c.timeout, req)
 }

@@ -1,84 +1,88 @@
 package rpcclient
 
 import (
+	"context"
+	"errors"
 	"slices"
+	"sync"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
 const maxAnswerBytes = 16 << 20
 
-// node is an address with its generated clients and its health.
+// node is an address that the client sends requests to, with its health.
 type node struct {
+	client  *Client
 	address string
-	keyquorumv1connect.TokenServiceClient
-	keyquorumv1connect.SessionServiceClient
-	keyquorumv1connect.LeaseServiceClient
-	keyquorumv1connect.LoginServiceClient
-	keyquorumv1connect.WatchServiceClient
-	keyquorumv1connect.BackupServiceClient
-	keyquorumv1connect.ClusterServiceClient
-	keyquorumv1connect.UpgradeServiceClient
-	keyquorumv1connect.RecoveryServiceClient
-	keyquorumv1connect.SettingsServiceClient
-	keyquorumv1connect.KeyringServiceClient
-	keyquorumv1connect.AccessServiceClient
-	keyquorumv1connect.AuditServiceClient
-	keyquorumv1connect.InspectServiceClient
+	// stubs has a *connect.Client for each stubKey that has been used.
+	stubs sync.Map
 	// members is for looking up the members. It accepts short answers only.
 	members keyquorumv1connect.ClusterServiceClient
-	// json has only the clients for requests that oldnode.NeedsJSON selects.
-	json *node
 	// link is nil if the client uses no streams.
 	link *link
 
 	health
 }
 
-// The procedures that can use a stream.
-var (
-	verify      = streamed(keyquorumv1connect.TokenServiceVerifyProcedure, (*node).Verify)
-	verifyBatch = streamed(keyquorumv1connect.TokenServiceVerifyBatchProcedure, (*node).VerifyBatch)
-	issue       = streamed(keyquorumv1connect.TokenServiceIssueProcedure, (*node).Issue)
-	logIn       = streamed(keyquorumv1connect.LoginServiceLoginProcedure, (*node).Login)
-	refresh     = streamed(keyquorumv1connect.LoginServiceRefreshProcedure, (*node).Refresh)
-	adopt       = streamed(keyquorumv1connect.LoginServiceAdoptProcedure, (*node).Adopt)
-	follow      = streamed(keyquorumv1connect.LeaseServiceFollowProcedure, (*node).Follow)
-	alive       = streamed(keyquorumv1connect.WatchServiceAliveProcedure, (*node).Alive)
-)
+type stubKey struct {
+	path string
+	json bool
+}
 
 // newNode returns a node. The address must come from config.parse, which checks that credentials can be sent there.
 func (c *Client) newNode(address string) *node {
-	asJSON := append(slices.Clip(c.options), connect.WithProtoJSON())
-	n := &node{
-		address:               address,
-		TokenServiceClient:    keyquorumv1connect.NewTokenServiceClient(c.http, address, c.options...),
-		SessionServiceClient:  keyquorumv1connect.NewSessionServiceClient(c.http, address, c.options...),
-		LeaseServiceClient:    keyquorumv1connect.NewLeaseServiceClient(c.http, address, c.options...),
-		LoginServiceClient:    keyquorumv1connect.NewLoginServiceClient(c.http, address, c.options...),
-		WatchServiceClient:    keyquorumv1connect.NewWatchServiceClient(c.http, address, c.options...),
-		BackupServiceClient:   keyquorumv1connect.NewBackupServiceClient(c.http, address, c.options...),
-		ClusterServiceClient:  keyquorumv1connect.NewClusterServiceClient(c.http, address, c.options...),
-		UpgradeServiceClient:  keyquorumv1connect.NewUpgradeServiceClient(c.http, address, c.options...),
-		RecoveryServiceClient: keyquorumv1connect.NewRecoveryServiceClient(c.http, address, c.options...),
-		SettingsServiceClient: keyquorumv1connect.NewSettingsServiceClient(c.http, address, c.options...),
-		KeyringServiceClient:  keyquorumv1connect.NewKeyringServiceClient(c.http, address, c.options...),
-		AccessServiceClient:   keyquorumv1connect.NewAccessServiceClient(c.http, address, c.options...),
-		AuditServiceClient:    keyquorumv1connect.NewAuditServiceClient(c.http, address, c.options...),
-		InspectServiceClient:  keyquorumv1connect.NewInspectServiceClient(c.http, address, c.options...),
-		members: keyquorumv1connect.NewClusterServiceClient(c.http, address,
-			append(slices.Clip(c.options), connect.WithReadMaxBytes(maxMembersBytes))...),
-		json: &node{
-			TokenServiceClient:    keyquorumv1connect.NewTokenServiceClient(c.http, address, asJSON...),
-			ClusterServiceClient:  keyquorumv1connect.NewClusterServiceClient(c.http, address, asJSON...),
-			SettingsServiceClient: keyquorumv1connect.NewSettingsServiceClient(c.http, address, asJSON...),
-			AccessServiceClient:   keyquorumv1connect.NewAccessServiceClient(c.http, address, asJSON...),
-		},
-	}
+	short := append(slices.Clip(c.options), connect.WithReadMaxBytes(maxMembersBytes))
+	n := &node{client: c, address: address, members: keyquorumv1connect.NewClusterServiceClient(c.http, address, short...)}
 	if c.streams && !c.inOrder {
 		n.link = &link{client: c, node: n}
 	}
 	return n
+}
+
+// sender sends a request to a node, and returns the answer. It is usually exchange.
+type sender[Req, Res any] = func(context.Context, operation, *node, *Req) (*Res, error)
+
+// exchange sends a call on the node's stream if it can, and otherwise as a request of its own.
+//
+// Proxies end streams at their limits of size and time, so a call whose stream ends is repeated as a request before
+// the node is blamed. Follow is not: behind a load balancer, the request would reach another node.
+func exchange[Res, Req any](ctx context.Context, op operation, n *node, req *Req) (*Res, error) {
+	msg := any(req).(proto.Message)
+	if !op.Streamed || op.NeedsJSON(msg) {
+		return request[Res](ctx, op, n, req)
+	}
+	if s := n.link.current(); s != nil {
+		res := new(Res)
+		switch err := s.call(ctx, op.Path, msg, any(res).(proto.Message)); {
+		case err == nil:
+			return res, nil
+		case errors.Is(err, errStreamEnded) && op.Class != rpcspec.Follow:
+		case !errors.Is(err, errNotStreamed):
+			return nil, n.link.failed(ctx, err)
+		}
+	}
+	return request[Res](ctx, op, n, req)
+}
+
+// request sends a call as a request of its own.
+func request[Res, Req any](ctx context.Context, op operation, n *node, req *Req) (*Res, error) {
+	key := stubKey{op.Path, op.NeedsJSON(any(req).(proto.Message))}
+	stub, ok := n.stubs.Load(key)
+	if !ok {
+		options := append(slices.Clip(n.client.options), connect.WithSchema(op.Method))
+		if key.json {
+			options = append(options, connect.WithProtoJSON())
+		}
+		stub, _ = n.stubs.LoadOrStore(key, connect.NewClient[Req, Res](n.client.http, n.address+op.Path, options...))
+	}
+	res, err := stub.(*connect.Client[Req, Res]).CallUnary(ctx, connect.NewRequest(req))
+	if err != nil {
+		return nil, err
+	}
+	return res.Msg, nil
 }

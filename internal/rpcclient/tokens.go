@@ -11,19 +11,19 @@ import (
 // Issue makes a token for a user whom the caller has authenticated. Claims and ParseClaims convert its claims. Every call makes
 // another token, so the client can always send it again.
 func (c *Client) Issue(ctx context.Context, req *v1.IssueRequest) (*v1.IssueResponse, error) {
-	return call(ctx, c, operation{"Issue", repeatable, write}, req, issue)
+	return call[v1.IssueResponse](ctx, c, req)
 }
 
 // Verify verifies a token. If the token is not valid, that is an answer with a reason, not an error. Consistency says how old the
 // node's state can be; by default as old as the cluster's maxStaleness.
 func (c *Client) Verify(ctx context.Context, req *v1.VerifyRequest) (*v1.VerifyResponse, error) {
-	return call(ctx, c, operation{"Verify", repeatable, quick}, req, verify)
+	return call[v1.VerifyResponse](ctx, c, req)
 }
 
 // VerifyBatch verifies up to 256 tokens, and returns one result for each, in order. A result is a verdict, or an error if the node
 // cannot verify that token at once: the token may be valid, so use Verify.
 func (c *Client) VerifyBatch(ctx context.Context, req *v1.VerifyBatchRequest) (*v1.VerifyBatchResponse, error) {
-	res, err := call(ctx, c, operation{"VerifyBatch", repeatable, quick}, req, verifyBatch)
+	res, err := call[v1.VerifyBatchResponse](ctx, c, req)
 	if err == nil && (len(res.GetResults()) != len(req.GetTokens()) || slices.ContainsFunc(res.GetResults(), func(r *v1.VerifyBatchResponse_Result) bool {
 		return r.GetError() == "" && isEmpty(r.GetVerdict())
 	})) {
@@ -34,32 +34,34 @@ func (c *Client) VerifyBatch(ctx context.Context, req *v1.VerifyBatchRequest) (*
 
 // Rotate replaces the key of a session. It returns ErrNotFound if there is no such session.
 func (c *Client) Rotate(ctx context.Context, req *v1.RotateRequest) (*v1.RotateResponse, error) {
-	return call(ctx, c, operation{"Rotate", onceSent, write}, req, (*node).Rotate)
+	return call[v1.RotateResponse](ctx, c, req)
 }
 
 // Revoke ends one session of a user, or all. Once it has returned, no node accepts a token of them, except for verifications with
 // STALE_OK. If a node is cut off, Revoke waits until that node refuses by itself. After an error the sessions may have ended, and some
 // nodes may still accept their tokens. The client can always send it again: it then also ends sessions that began during the call.
 func (c *Client) Revoke(ctx context.Context, req *v1.RevokeRequest) (*v1.RevokeResponse, error) {
-	return call(ctx, c, operation{"Revoke", checked, revocation}, req, (*node).Revoke)
+	return call[v1.RevokeResponse](ctx, c, req)
 }
 
 // RevokeEverybody ends all sessions of all users. It returns when Revoke would.
 func (c *Client) RevokeEverybody(ctx context.Context) (*v1.RevokeEverybodyResponse, error) {
-	return call(ctx, c, operation{"RevokeEverybody", checked, revocation}, &v1.RevokeEverybodyRequest{}, (*node).RevokeEverybody)
+	return call[v1.RevokeEverybodyResponse](ctx, c, &v1.RevokeEverybodyRequest{})
 }
 
 // Sessions returns the sessions of a user, as the node that answers has them.
 func (c *Client) Sessions(ctx context.Context, req *v1.SessionsRequest) (*v1.SessionsResponse, error) {
-	return call(ctx, c, operation{"Sessions", repeatable, bulk}, req, (*node).Sessions)
+	return call[v1.SessionsResponse](ctx, c, req)
+}
+
+// UserSessions returns the sessions of a user, with their limits and the times of their keys.
+func (c *Client) UserSessions(ctx context.Context, req *v1.UserSessionsRequest) (*v1.UserSessionsResponse, error) {
+	return call[v1.UserSessionsResponse](ctx, c, req)
 }
 
 // ListSessions returns one page of the sessions of all users, ordered by user and then by session, in byte order.
 func (c *Client) ListSessions(ctx context.Context, req *v1.SessionServiceListRequest) (*v1.SessionServiceListResponse, error) {
-	return call(ctx, c, operation{"ListSessions", repeatable, bulk}, req,
-		func(n *node, ctx context.Context, req *v1.SessionServiceListRequest) (*v1.SessionServiceListResponse, error) {
-			return n.SessionServiceClient.List(ctx, req)
-		})
+	return call[v1.SessionServiceListResponse](ctx, c, req)
 }
 
 // Follow asks a node what has ended, for callers that keep verdicts. It asks the node with the address last while that can be used, and
@@ -78,7 +80,7 @@ func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest)
 	if req.GetNodeId() == "" {
 		n.link.await(ctx)
 	}
-	res, fault := attempt(ctx, c, operation{"Follow", repeatable, following}, n, time.Time{}, req, follow)
+	res, fault := attempt(ctx, c, operationOf(req), n, time.Time{}, req, exchange[v1.FollowResponse])
 	if fault != nil {
 		c.followed.Store(nil)
 		return nil, n.address, fault
@@ -91,14 +93,14 @@ func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest)
 // id of the node that responded, which behind a load balancer can be any; empty if none did. A repeated goodbye avoids
 // the stream, which would reach the same node again.
 func (c *Client) Goodbye(ctx context.Context, address string, callerID []byte, repeated bool) (nodeID string) {
-	do := follow
+	do := exchange[v1.FollowResponse, v1.FollowRequest]
 	if repeated {
-		do = (*node).Follow
+		do = request[v1.FollowResponse]
 	}
 	for _, n := range c.roster.Load().all {
 		if n.address == address {
 			req := &v1.FollowRequest{CallerId: callerID, Goodbye: true}
-			res, _ := send(ctx, c, operation{"Follow", repeatable, following}, n, req, do)
+			res, _ := send(ctx, c, operationOf(req), n, req, do)
 			return res.GetNodeId()
 		}
 	}

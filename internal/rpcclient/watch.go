@@ -13,13 +13,12 @@ const followedTimeout = time.Second
 // Alive returns one result for the token, or one for each watch. With a caller id it asks the followed node first, even
 // if others are faster: only that node can make revocations wait for the caller.
 func (c *Client) Alive(ctx context.Context, req *v1.AliveRequest) (*v1.AliveResponse, error) {
-	op := operation{"Alive", repeatable, quick}
 	if n := c.followed.Load(); len(req.GetCallerId()) > 0 && n != nil && n.begin(time.Now()) {
-		if res, err := attempt(ctx, c, op, n, time.Now().Add(followedTimeout), req, alive); err == nil {
+		if res, err := attempt(ctx, c, operationOf(req), n, time.Now().Add(followedTimeout), req, exchange[v1.AliveResponse]); err == nil {
 			return completeAlive(req, res)
 		}
 	}
-	res, err := call(ctx, c, op, req, alive)
+	res, err := call[v1.AliveResponse](ctx, c, req)
 	if err != nil {
 		return nil, err
 	}

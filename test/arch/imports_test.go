@@ -36,7 +36,7 @@ var layers = []layer{
 		"internal/rpcclient",
 		[]string{
 			"internal/rpcclient", "rpc/gen", "internal/certs", "internal/dials", "internal/plainfile", "internal/secret",
-			"internal/strictjson", "internal/oldnode",
+			"internal/strictjson", "internal/rpcspec",
 		},
 		"it is what the package client stands on, and must not carry the server either",
 	},
@@ -45,7 +45,7 @@ var layers = []layer{
 		"it only translates messages, so an old route cannot bypass roles, limits or the audit",
 	},
 	{"internal/testkit", nil, "the tests of every package import it"},
-	{"internal/oldnode", []string{"rpc/gen"}, "both clients and forwarding nodes use it"},
+	{"internal/rpcspec", []string{"rpc/gen"}, "clients, nodes and the command line all read its table"},
 	{
 		"rpc/gen",
 		[]string{"rpc/gen"},
@@ -59,7 +59,7 @@ var layers = []layer{
 	{
 		"rpc",
 		append([]string{
-			"rpc", "fsm", "internal/duration", "internal/compat/oldapi", "internal/oldnode", "internal/plainfile",
+			"rpc", "fsm", "internal/duration", "internal/compat/oldapi", "internal/rpcspec", "internal/plainfile",
 			"internal/token",
 		}, leaves...),
 		"the wire surface knows a node by the interfaces that it declares itself",
@@ -172,7 +172,7 @@ var vendors = []vendor{
 	{"github.com/rogpeppe/go-internal", []string{"test"}, "it runs scripts in tests, and is in no binary"},
 	{
 		"connectrpc.com/connect",
-		[]string{"rpc", "node", "internal/compat/oldapi", "internal/oldnode", "internal/rpcclient", "cmd", "test"},
+		[]string{"rpc", "node", "internal/compat/oldapi", "internal/rpcspec", "internal/rpcclient", "cmd", "test"},
 		"neither the replicated state nor a leaf knows of the wire",
 	},
 }

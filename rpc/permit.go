@@ -6,17 +6,28 @@ import (
 
 	"github.com/keyquorum/keyquorum/internal/fault"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// checkSender returns an error if a request of a node does not come from the node that it names.
-func (g *guard) checkSender(ctx context.Context, msg any) error {
-	switch msg := msg.(type) {
-	case *peerv1.JoinRequest:
-		return isNode(ctx, msg.GetMember().GetName())
-	case *peerv1.TickRequest, *peerv1.AuditRecordsRequest:
-		return g.isMember(ctx, msg.(interface{ GetNodeId() string }).GetNodeId())
+// permitRevokePlain requires a revoker's role for a SetClaims that also ends sessions.
+func permitRevokePlain(ctx context.Context, _ *guard, msg any) error {
+	req, _ := msg.(*v1.SetClaimsRequest)
+	if who := callOf(ctx).who; req.GetRevokePlain() && !who.may(revoker) {
+		return fmt.Errorf("%w: revokePlain: this also needs one of the roles %s, and %s has %s",
+			fault.ErrPermissionDenied, revoker, who.actor, who.roles)
 	}
 	return nil
+}
+
+// permitJoin lets a node join only under the name in its certificate.
+func permitJoin(ctx context.Context, _ *guard, msg any) error {
+	req, _ := msg.(*peerv1.JoinRequest)
+	return isNode(ctx, req.GetMember().GetName())
+}
+
+// permitMember requires that a request comes from the member whose id it has.
+func permitMember(ctx context.Context, g *guard, msg any) error {
+	return g.isMember(ctx, msg.(interface{ GetNodeId() string }).GetNodeId()) //nolint:forcetypeassert // see checked
 }
 
 // isNode returns an error if the caller's certificate is not for the node with this name. Without TLS, nothing is checked.
