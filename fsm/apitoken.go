@@ -61,8 +61,8 @@ func (l *Limits) check() *Refusal {
 			return invalid(list.field, "must not be more than %d", maxLimits)
 		}
 		for i, name := range list.names {
-			if err := identity.CheckName(name); err != nil {
-				return invalid(fmt.Sprintf("%s[%d]", list.field, i), "%v", err)
+			if r := checkName(fmt.Sprintf("%s[%d]", list.field, i), name); r != nil {
+				return r
 			}
 			if size += len(name); size > maxNames {
 				return invalid("limits", "must not have names of more than %d bytes in all", maxNames)
@@ -321,14 +321,10 @@ func (d *draft) replaceAPITokens(all []APIToken) { d.apiTokens, d.tokensHash = a
 
 // values returns what the audit record has of a token.
 func (t *APIToken) values() []audit.Change {
-	expires := ""
-	if !t.Expires.IsZero() {
-		expires = t.Expires.UTC().Format(time.RFC3339)
-	}
 	return []audit.Change{
 		{Name: "name", To: t.Name},
 		{Name: "roles", To: strings.Join(t.Roles, ",")},
-		{Name: "expires", To: expires},
+		{Name: "expires", To: timeText(t.Expires, time.RFC3339)},
 		{Name: "users", To: quoted(t.Limits.Users)},
 		{Name: "userPrefixes", To: quoted(t.Limits.UserPrefixes)},
 		{Name: "audiences", To: quoted(t.Limits.Audiences)},

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"strconv"
+	"time"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
 )
@@ -74,6 +75,14 @@ func (m *Member) values() []audit.Change {
 		{Name: "format", To: format},
 		{Name: "replica", To: strconv.FormatBool(m.Replica)},
 	}
+}
+
+// timeText writes a time for an audit record. The zero time is empty.
+func timeText(t time.Time, layout string) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.UTC().Format(layout)
 }
 
 // differing returns the changed values. before has the same names as now in the same order, or is nil.

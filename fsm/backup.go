@@ -1,7 +1,5 @@
 package fsm
 
-import "slices"
-
 // WithoutSessions returns v without its sessions and their keys. Marked users go too, so adoption is closed.
 func (v *View) WithoutSessions() *View {
 	bare := emptyView()
@@ -41,13 +39,7 @@ func (v *View) WithRevocationsOf(later *View) *View {
 		d.format, d.members = later.format, later.members // format 1 has no such setting
 		d.settings.AdoptUntil, d.adoptionClosed = later.settings.AdoptUntil, true
 	}
-	tokens := slices.Clone(v.apiTokens)
-	for i := range tokens {
-		if _, live := later.APIToken(tokens[i].ID); !live && !tokens[i].revoked() {
-			tokens[i].Hash, tokens[i].Expires = nil, millis(v.now)
-		}
-	}
-	d.replaceAPITokens(tokens)
+	d.keepAPITokens(func(id string) bool { _, live := later.APIToken(id); return live })
 	return d.finish()
 }
 

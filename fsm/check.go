@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -23,37 +24,54 @@ func (cmd Command) Validate() error {
 	if cmd.Op == nil {
 		return errors.New("a command without an operation")
 	}
-	if r := cmd.check(); r != nil {
-		return r
-	}
-	return nil
+	return asError(cmd.check())
 }
 
-func checkUserName(s string) *Refusal {
+// asError keeps a nil *Refusal from becoming an error that is not nil.
+func asError(r *Refusal) error {
+	if r == nil {
+		return nil
+	}
+	return r
+}
+
+// checkName checks a name that callers choose, such as that of a user.
+func checkName(field, s string) *Refusal {
 	if err := identity.CheckName(s); err != nil {
-		return invalid("user", "%v", err)
+		return invalid(field, "%v", err)
 	}
 	return nil
 }
 
-// checkSession accepts an empty id, which is that of the unnamed session.
-func checkSession(id string) *Refusal {
-	if id == "" {
+func checkOptionalName(field, s string) *Refusal {
+	if s == "" {
 		return nil
 	}
-	if err := identity.CheckName(id); err != nil {
-		return invalid("session", "%v", err)
+	return checkName(field, s)
+}
+
+// checkSessionName accepts an empty id, which is that of the unnamed session.
+func checkSessionName(user, id string) *Refusal {
+	return cmp.Or(checkName("user", user), checkOptionalName("session", id))
+}
+
+// checkItems checks each item of a list, and puts the item's place in front of the refused field.
+func checkItems[T any](field string, items []T, check func(T) *Refusal) *Refusal {
+	for i, item := range items {
+		if r := check(item); r != nil {
+			r.Field = fmt.Sprintf("%s[%d].%s", field, i, r.Field)
+			return r
+		}
 	}
 	return nil
 }
 
-// checkLabel accepts nil, and an empty label.
-func checkLabel(label *string) *Refusal {
-	if label == nil || *label == "" {
-		return nil
-	}
-	if err := identity.CheckName(*label); err != nil {
-		return invalid("label", "%v", err)
+// checkIDs checks a list of members' ids.
+func checkIDs(field string, ids []string) *Refusal {
+	for _, id := range ids {
+		if r := checkText(field, id, true); r != nil {
+			return r
+		}
 	}
 	return nil
 }
@@ -81,3 +99,6 @@ func checkText(field, s string, required bool) *Refusal {
 func invalid(field, format string, args ...any) *Refusal {
 	return &Refusal{Code: CodeInvalid, Field: field, Message: fmt.Sprintf(format, args...)}
 }
+
+// orZero returns the value of an optional field.
+func orZero[T any](field *T) T { return *cmp.Or(field, new(T)) }

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 
@@ -34,16 +33,10 @@ type SessionClaims struct {
 }
 
 func (op SetClaims) check() *Refusal {
-	for i, item := range op.Items {
-		if r := cmp.Or(checkSession(item.Session), checkClaims(item.Claims)); r != nil {
-			r.Field = fmt.Sprintf("items[%d].%s", i, r.Field)
-			return r
-		}
-	}
-	if op.Session != nil {
-		return cmp.Or(checkUserName(op.User), checkSession(*op.Session))
-	}
-	return checkUserName(op.User)
+	items := checkItems("items", op.Items, func(item SessionClaims) *Refusal {
+		return cmp.Or(checkOptionalName("session", item.Session), checkClaims(item.Claims))
+	})
+	return cmp.Or(items, checkSessionName(op.User, orZero(op.Session)))
 }
 
 func checkClaims(sealed []byte) *Refusal {

@@ -9,16 +9,12 @@ import (
 // draft is a View that is being changed, by one call of ApplyBatch.
 type draft struct {
 	head
-	keys        int
-	sealed      tally
-	sum         sessionSum
-	sessions    *cowtree.Edit[string, record]
-	details     *cowtree.Edit[string, packed]
-	detailBytes int
-	dormant     int
-	marks       *cowtree.Edit[string, string]
-	markSum     uint64
-	changed     bool
+	totals
+	sum      sessionSum
+	sessions *cowtree.Edit[string, record]
+	details  *cowtree.Edit[string, packed]
+	marks    *cowtree.Edit[string, string]
+	changed  bool
 	// trail has the audit records of the changes.
 	trail trail
 	// timed reports whether the present entry has a time.
@@ -31,34 +27,19 @@ type draft struct {
 }
 
 func edit(v *View, keepTrail bool) *draft {
-	return &draft{
-		trail:       trail{keep: keepTrail},
-		head:        v.head,
-		keys:        v.keys,
-		sealed:      maps.Clone(v.sealed),
-		sum:         sessionSum{total: v.sum},
-		sessions:    v.sessions.Edit(),
-		details:     v.details.Edit(),
-		detailBytes: v.detailBytes,
-		dormant:     v.dormant,
-		marks:       v.marks.Edit(),
-		markSum:     v.markSum,
+	d := &draft{
+		head: v.head, totals: v.totals, sum: sessionSum{total: v.sum}, trail: trail{keep: keepTrail},
+		sessions: v.sessions.Edit(), details: v.details.Edit(), marks: v.marks.Edit(),
 	}
+	d.sealed = maps.Clone(v.sealed)
+	return d
 }
 
 // finish returns the View. The draft must not be used afterwards.
 func (d *draft) finish() *View {
 	return &View{
-		head:        d.head,
-		keys:        d.keys,
-		sealed:      d.sealed,
-		sum:         d.sum.total,
-		sessions:    d.sessions.Tree(),
-		details:     d.details.Tree(),
-		detailBytes: d.detailBytes,
-		dormant:     d.dormant,
-		marks:       d.marks.Tree(),
-		markSum:     d.markSum,
+		head: d.head, totals: d.totals, sum: d.sum.total,
+		sessions: d.sessions.Tree(), details: d.details.Tree(), marks: d.marks.Tree(),
 	}
 }
 

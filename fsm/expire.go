@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
@@ -20,14 +19,9 @@ type ExpireItem struct {
 }
 
 func (op Expire) check() *Refusal {
-	for i := range op.Items {
-		item := &op.Items[i]
-		if r := cmp.Or(checkUserName(item.User), checkSession(item.Session), item.Candidate.check("candidate")); r != nil {
-			r.Field = fmt.Sprintf("items[%d].%s", i, r.Field)
-			return r
-		}
-	}
-	return nil
+	return checkItems("items", op.Items, func(item ExpireItem) *Refusal {
+		return cmp.Or(checkSessionName(item.User, item.Session), item.Candidate.check("candidate"))
+	})
 }
 
 func (op *Expire) fields(c *codec) { repeated(c, 1, "items", &op.Items) }

@@ -36,8 +36,9 @@ type extended interface {
 	neededFormat() int
 }
 
-func (op Found) neededFormat() int       { return op.Settings.neededFormat() }
-func (op PutAPIToken) neededFormat() int { return op.Token.neededFormat() }
+func (op Found) neededFormat() int          { return formatOf(op.Settings.table()) }
+func (op UpdateSettings) neededFormat() int { return formatOf(op.table()) }
+func (op PutAPIToken) neededFormat() int    { return op.Token.neededFormat() }
 
 func (op Issue) neededFormat() int {
 	if op.Label != nil {
@@ -54,7 +55,7 @@ func (t APIToken) neededFormat() int {
 }
 
 func (h *header) neededFormat() int {
-	format := h.settings.neededFormat()
+	format := formatOf(h.settings.table())
 	for _, t := range h.apiTokens {
 		format = max(format, t.neededFormat())
 	}
@@ -102,12 +103,7 @@ type Upgrade struct {
 }
 
 func (op Upgrade) check() *Refusal {
-	for _, id := range op.Readers {
-		if r := checkText("readers", id, true); r != nil {
-			return r
-		}
-	}
-	return checkNewFormat(op.Format)
+	return cmp.Or(checkIDs("readers", op.Readers), checkNewFormat(op.Format))
 }
 
 func (op *Upgrade) fields(c *codec) {

@@ -29,10 +29,10 @@ type Issue struct {
 }
 
 func (op Issue) check() *Refusal {
-	if r := checkLabel(op.Label); r != nil {
-		return r
-	}
-	return cmp.Or(checkUserName(op.User), checkSession(op.Session), op.Candidate.check("candidate"), checkText("tokenId", op.TokenID, false))
+	return cmp.Or(
+		checkOptionalName("label", orZero(op.Label)), checkSessionName(op.User, op.Session),
+		op.Candidate.check("candidate"), checkText("tokenId", op.TokenID, false),
+	)
 }
 
 func (op *Issue) fields(c *codec) {

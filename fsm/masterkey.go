@@ -44,12 +44,7 @@ func (op UseMasterKey) check() *Refusal {
 	if len(op.KeyringCheck) > maxCheck || SealedBy(op.KeyringCheck) != op.ID {
 		return invalid("keyringCheck", "must be sealed under the master key and have up to %d bytes", maxCheck)
 	}
-	for _, id := range op.Holders {
-		if r := checkText("holders", id, true); r != nil {
-			return r
-		}
-	}
-	return nil
+	return checkIDs("holders", op.Holders)
 }
 
 func (op *UseMasterKey) fields(c *codec) {
@@ -87,24 +82,7 @@ type Rewrap struct {
 	Items []RewrapItem
 }
 
-func (op Rewrap) check() *Refusal {
-	for i := range op.Items {
-		item := &op.Items[i]
-		r := cmp.Or(checkUserName(item.User), checkSession(item.Session))
-		switch {
-		case r != nil:
-		case item.Key.IsZero():
-			r = invalid("key", "must not be empty")
-		case len(item.Sealed) == 0 || len(item.Sealed) > MaxSealed:
-			r = invalid("sealed", "must have 1 to %d bytes", MaxSealed)
-		}
-		if r != nil {
-			r.Field = fmt.Sprintf("items[%d].%s", i, r.Field)
-			return r
-		}
-	}
-	return nil
-}
+func (op Rewrap) check() *Refusal { return checkItems("items", op.Items, RewrapItem.check) }
 
 func (op *Rewrap) fields(c *codec) { repeated(c, 1, "items", &op.Items) }
 
@@ -144,6 +122,18 @@ type RewrapItem struct {
 	User, Session string
 	Key           KeyID
 	Sealed        []byte
+}
+
+func (item RewrapItem) check() *Refusal {
+	switch r := checkSessionName(item.User, item.Session); {
+	case r != nil:
+		return r
+	case item.Key.IsZero():
+		return invalid("key", "must not be empty")
+	case len(item.Sealed) == 0 || len(item.Sealed) > MaxSealed:
+		return invalid("sealed", "must have 1 to %d bytes", MaxSealed)
+	}
+	return nil
 }
 
 func (item *RewrapItem) fields(c *codec) {

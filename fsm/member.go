@@ -108,14 +108,7 @@ func (op RemoveMember) apply(d *draft, _ *Result) *Refusal {
 // verify tokens.
 type ForgetMembers struct{ IDs []string }
 
-func (op ForgetMembers) check() *Refusal {
-	for _, id := range op.IDs {
-		if r := checkText("ids", id, true); r != nil {
-			return r
-		}
-	}
-	return nil
-}
+func (op ForgetMembers) check() *Refusal { return checkIDs("ids", op.IDs) }
 
 func (op *ForgetMembers) fields(c *codec) { c.texts(1, "ids", &op.IDs) }
 

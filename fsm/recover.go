@@ -69,7 +69,7 @@ func Recover(old *View, r Recovery) (*Successor, error) {
 	if !r.ContinueAudit {
 		d.audited = audit.Head{}
 	}
-	d.keepAPITokens(r.KeepAPITokens)
+	d.keepAPITokens(func(id string) bool { return slices.Contains(r.KeepAPITokens, id) })
 	d.audit(audit.Record{Kind: audit.ClusterRecovered, Subject: r.ClusterID, Changes: r.changes(old)})
 	d.replaceMembers(r.Founder)
 	d.closeAdoption()
@@ -94,24 +94,17 @@ func (r *Recovery) check(old *View) error {
 			return invalid("keepApiTokens", "%.16q is unknown, or was revoked: \"keyquorum backup show\" lists the ids", id)
 		}
 	}
-	if refusal := cmp.Or(checkText("clusterId", r.ClusterID, true), r.Founder.check()); refusal != nil {
-		return refusal
-	}
-	return nil
+	return asError(cmp.Or(checkText("clusterId", r.ClusterID, true), r.Founder.check()))
 }
 
 func (r *Recovery) changes(old *View) []audit.Change {
-	lossAfter := ""
-	if !r.LossAfter.IsZero() {
-		lossAfter = r.LossAfter.UTC().Format(time.RFC3339Nano)
-	}
 	return append(differing(nil, []audit.Change{
 		{Name: "predecessor", To: old.clusterID},
 		{Name: "predecessorHead", To: fmt.Sprintf("%d:%s", old.audited.Sequence, old.audited.Hash)},
 		{Name: "source", To: r.Source},
 		{Name: "keepSessions", To: strconv.FormatBool(r.KeepSessions)},
 		{Name: "sessions", To: strconv.Itoa(old.SessionCount())},
-		{Name: "acceptLossAfter", To: lossAfter},
+		{Name: "acceptLossAfter", To: timeText(r.LossAfter, time.RFC3339Nano)},
 		{Name: "keepApiTokens", To: strings.Join(r.KeepAPITokens, ",")},
 	}), settingsChanges(nil, &old.settings)...)
 }
@@ -128,10 +121,10 @@ func (d *draft) acceptLostOffers(old *View) {
 }
 
 // keepAPITokens revokes all other API tokens. Like any revoked token, they remain known as the creators of others.
-func (d *draft) keepAPITokens(ids []string) {
+func (d *draft) keepAPITokens(keep func(id string) bool) {
 	all := slices.Clone(d.apiTokens)
 	for i := range all {
-		if t := &all[i]; !t.revoked() && !slices.Contains(ids, t.ID) {
+		if t := &all[i]; !t.revoked() && !keep(t.ID) {
 			t.Hash, t.Expires = nil, millis(d.now)
 		}
 	}

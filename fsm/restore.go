@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"time"
-
-	"github.com/keyquorum/keyquorum/internal/identity"
 )
 
 // Restore replaces the state with that of a snapshot. If the snapshot has any fault, or the FSM has halted, Restore changes
@@ -74,22 +72,44 @@ func readSnapshot(from io.Reader) (*View, error) {
 		return nil, fmt.Errorf("its frame has format %d, and its header format %d", r.format, h.Format())
 	}
 	v.head = h.head
-	if err := v.readMembers(r, h.memberCount); err != nil {
+	if h.markCount > 0 && !v.Adopting() {
+		return nil, errors.New("it has marked users, but adoption is not open")
+	}
+	if err := readRecords(r, v, "member", h.memberCount, restoreMember); err != nil {
 		return nil, err
 	}
-	if err := v.readSessions(r, h.sessionCount); err != nil {
+	if err := readRecords(r, v, "session", h.sessionCount, v.restoreSession); err != nil {
 		return nil, err
 	}
-	if err := v.readDetails(r, h.detailCount); err != nil {
+	if err := readRecords(r, v, "detail", h.detailCount, v.restoreDetail); err != nil {
 		return nil, err
 	}
-	if err := v.readMarks(r, h.markCount); err != nil {
+	if err := readRecords(r, v, "mark", h.markCount, restoreMark); err != nil {
 		return nil, err
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
+	return v, r.finish()
+}
+
+// readRecords adds count records of one kind to v. restore checks and adds one record, and returns its name, by which
+// the records must be ordered. It must not keep the pointer.
+func readRecords[T any, P pointer[T]](r *recordReader, v *View, kind string, count uint64, restore func(*draft, P) (string, error)) error {
+	d, m := edit(v, false), P(new(T))
+	var name, last string
+	for i := range count {
+		*m, last = *new(T), name
+		err := r.message(m)
+		if err == nil {
+			name, err = restore(d, m)
+		}
+		if err == nil && name <= last {
+			err = errors.New("it is out of order")
+		}
+		if err != nil {
+			return fmt.Errorf("%s %d: %w", kind, i+1, err)
+		}
 	}
-	return v, nil
+	*v = *d.finish()
+	return nil
 }
 
 // check returns an error if no log leads to this state.
@@ -132,58 +152,30 @@ func (h *head) checkRemoved() error {
 	return nil
 }
 
-func (v *View) readMembers(r *recordReader, count uint64) error {
-	for i := range count {
-		var m Member
-		if err := r.message(&m); err != nil {
-			return fmt.Errorf("member %d: %w", i+1, err)
-		}
-		if r := m.check(); r != nil {
-			return fmt.Errorf("member %d: %w", i+1, r)
-		}
-		if i > 0 && m.ID <= v.members[i-1].ID {
-			return fmt.Errorf("member %d is out of order", i+1)
-		}
-		if v.Removed(m.ID) {
-			return fmt.Errorf("member %d was removed", i+1)
-		}
-		if m.Format < v.Format() {
-			return notReader(m, v.Format())
-		}
-		v.members = append(v.members, m)
+func restoreMember(d *draft, m *Member) (string, error) {
+	d.members = append(d.members, *m)
+	switch r := m.check(); {
+	case r != nil:
+		return "", r
+	case d.Removed(m.ID):
+		return "", errors.New("it was removed")
+	case m.Format < d.Format():
+		return "", notReader(*m, d.Format())
 	}
-	return nil
+	return m.ID, nil
 }
 
-func (v *View) readSessions(r *recordReader, count uint64) error {
-	d := edit(v, false)
-	last := ""
-	s := new(Session)
-	for i := range count {
-		*s = Session{}
-		err := r.message(s)
-		if err == nil {
-			err = v.checkSession(s)
-		}
-		if err == nil && s.name <= last {
-			err = errors.New("out of order")
-		}
-		if err != nil {
-			return fmt.Errorf("session %d: %w", i+1, err)
-		}
-		last = s.name
-		d.put(nil, s)
+func (v *View) restoreSession(d *draft, s *Session) (string, error) {
+	if err := v.checkSession(s); err != nil {
+		return "", err
 	}
-	*v = *d.finish()
-	return nil
+	d.put(nil, s)
+	return s.name, nil
 }
 
 // checkSession returns an error if no log leads to this session.
 func (v *View) checkSession(s *Session) error {
-	if err := identity.CheckName(s.User()); err != nil {
-		return fmt.Errorf("its user's name %w", err)
-	}
-	if r := checkSession(s.ID()); r != nil {
+	if r := checkSessionName(s.User(), s.ID()); r != nil {
 		return r
 	}
 	const latest = maxTime + int64(MaxLifetime/time.Millisecond) + 1000
@@ -220,29 +212,18 @@ func (v *View) checkKey(k *Key, s *Session) error {
 	return nil
 }
 
-func (v *View) readDetails(r *recordReader, count uint64) error {
-	d := edit(v, false)
-	last := ""
-	for i := range count {
-		t := new(detail)
-		err := cmp.Or(r.message(t), v.checkDetail(t))
-		if err == nil && t.name <= last {
-			err = errors.New("out of order")
-		}
-		if err != nil {
-			return fmt.Errorf("detail %d: %w", i+1, err)
-		}
-		last = t.name
-		d.putDetail(t)
+func (v *View) restoreDetail(d *draft, t *detail) (string, error) {
+	if err := v.checkDetail(t); err != nil {
+		return "", err
 	}
-	*v = *d.finish()
-	return nil
+	d.putDetail(t)
+	return t.name, nil
 }
 
 // checkDetail returns an error if no log leads to this detail.
 func (v *View) checkDetail(t *detail) error {
 	name := splitName(t.name)
-	if r := cmp.Or(checkUserName(name.User), checkSession(name.Session), checkLabel(&t.label)); r != nil {
+	if r := cmp.Or(checkSessionName(name.User, name.Session), checkOptionalName("label", t.label)); r != nil {
 		return r
 	}
 	var s Session
@@ -280,23 +261,10 @@ func (v *View) checkRefreshState(s *RefreshState) error {
 	return v.checkKey(&Key{ID: s.LastingID(), Sealed: s.Sealed}, &Session{})
 }
 
-func (v *View) readMarks(r *recordReader, count uint64) error {
-	if count > 0 && !v.Adopting() {
-		return errors.New("it has marked users, but adoption is not open")
+func restoreMark(d *draft, m *markRecord) (string, error) {
+	if checkName("user", m.user) != nil {
+		return "", errors.New("it names no user")
 	}
-	d := edit(v, false)
-	last := ""
-	for i := range count {
-		var m markRecord
-		if err := r.message(&m); err != nil {
-			return fmt.Errorf("mark %d: %w", i+1, err)
-		}
-		if checkUserName(m.user) != nil || m.user <= last {
-			return fmt.Errorf("mark %d names no user, or is out of order", i+1)
-		}
-		last = m.user
-		d.mark(m.user)
-	}
-	*v = *d.finish()
-	return nil
+	d.mark(m.user)
+	return m.user, nil
 }

@@ -18,7 +18,7 @@ type Revoke struct {
 // All reports whether all sessions of the user end.
 func (op Revoke) All() bool { return op.Session == "" && op.Key.IsZero() && !op.Unnamed }
 
-func (op Revoke) check() *Refusal { return cmp.Or(checkUserName(op.User), checkSession(op.Session)) }
+func (op Revoke) check() *Refusal { return checkSessionName(op.User, op.Session) }
 
 func (op *Revoke) fields(c *codec) {
 	c.text(1, "user", &op.User)
@@ -58,11 +58,7 @@ func (d *draft) holds(s *Session, id KeyID) bool {
 type RevokeOthers struct{ User, Keep string }
 
 func (op RevokeOthers) check() *Refusal {
-	if r := checkSession(op.Keep); r != nil {
-		r.Field = "keepSession"
-		return r
-	}
-	return checkUserName(op.User)
+	return cmp.Or(checkOptionalName("keepSession", op.Keep), checkName("user", op.User))
 }
 
 func (op *RevokeOthers) fields(c *codec) {

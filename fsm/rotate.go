@@ -14,7 +14,7 @@ type Rotate struct {
 }
 
 func (op Rotate) check() *Refusal {
-	return cmp.Or(checkUserName(op.User), checkSession(op.Session), op.Candidate.check("candidate"))
+	return cmp.Or(checkSessionName(op.User, op.Session), op.Candidate.check("candidate"))
 }
 
 func (op *Rotate) fields(c *codec) {

@@ -47,16 +47,10 @@ func splitName(name string) SessionName {
 }
 
 // User returns the user's name.
-func (s *Session) User() string {
-	user, _, _ := strings.Cut(s.name, "\x00")
-	return user
-}
+func (s *Session) User() string { return splitName(s.name).User }
 
 // ID returns the session's id; empty for the unnamed session.
-func (s *Session) ID() string {
-	_, id, _ := strings.Cut(s.name, "\x00")
-	return id
-}
+func (s *Session) ID() string { return splitName(s.name).Session }
 
 // Dormant reports whether the session has no signing key until its next refresh.
 func (s *Session) Dormant() bool { return s.Active.ID.IsZero() }

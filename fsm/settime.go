@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -74,13 +72,7 @@ type EndAhead struct {
 type SessionName struct{ User, Session string }
 
 func (op EndAhead) check() *Refusal {
-	for i, s := range op.Sessions {
-		if r := cmp.Or(checkUserName(s.User), checkSession(s.Session)); r != nil {
-			r.Field = fmt.Sprintf("sessions[%d].%s", i, r.Field)
-			return r
-		}
-	}
-	return nil
+	return checkItems("sessions", op.Sessions, func(s SessionName) *Refusal { return checkSessionName(s.User, s.Session) })
 }
 
 func (op *EndAhead) fields(c *codec) {

@@ -95,12 +95,7 @@ func (s Settings) With(op UpdateSettings) Settings {
 }
 
 // Validate returns a *Refusal if a cluster cannot have these settings.
-func (s Settings) Validate() error {
-	if r := s.check(); r != nil {
-		return r
-	}
-	return nil
-}
+func (s Settings) Validate() error { return asError(s.check()) }
 
 func (s *Settings) check() *Refusal {
 	for _, row := range s.table() {
@@ -115,16 +110,6 @@ func (s *Settings) fields(c *codec) {
 	for _, row := range byNumber(s.table()) {
 		row.code(c)
 	}
-}
-
-func (s *Settings) neededFormat() int {
-	format := Format
-	for _, row := range s.table() {
-		if !row.isZero {
-			format = max(format, row.format)
-		}
-	}
-	return format
 }
 
 // UpdateSettings changes the settings that are not nil: all of them, or none.
@@ -170,16 +155,6 @@ func (op *UpdateSettings) fields(c *codec) {
 	for _, row := range byNumber(op.table()) {
 		row.codeChange(c)
 	}
-}
-
-func (op UpdateSettings) neededFormat() int {
-	format := Format
-	for _, row := range op.table() {
-		if row.hasChange {
-			format = max(format, row.format)
-		}
-	}
-	return format
 }
 
 func (op UpdateSettings) apply(d *draft, r *Result) *Refusal {

@@ -1,10 +1,6 @@
 package fsm
 
-import (
-	"time"
-
-	"github.com/keyquorum/keyquorum/internal/identity"
-)
+import "time"
 
 // Limits of the settings. Durations are in whole milliseconds.
 const (
@@ -44,13 +40,6 @@ func checkAdoptUntil(field string, t time.Time) *Refusal {
 		return invalid(field, "cannot be removed: to end adoption, set it to the present time")
 	}
 	return checkTime(field, t)
-}
-
-func checkIssuer(field, issuer string) *Refusal {
-	if err := identity.CheckName(issuer); err != nil {
-		return invalid(field, "%v", err)
-	}
-	return nil
 }
 
 func (s *Settings) checkMaxTTL(field string, d time.Duration) *Refusal {

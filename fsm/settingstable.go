@@ -23,7 +23,7 @@ func settingsTable(s *Settings, op *UpdateSettings) []setting {
 		durations.row(32, "maxSession", "max_session_ms", 2, &s.MaxSession, &op.MaxSession, DefaultMaxSession, upTo(MaxSessionLifetime)),
 		counts.row(33, "sessionsPerUser", "sessions_per_user", 2, &s.SessionsPerUser, &op.SessionsPerUser, MaxSessions, checkSessionLimit),
 		times.row(34, "adoptUntil", "adopt_until_ms", 2, &s.AdoptUntil, &op.AdoptUntil, time.Time{}, checkAdoptUntil),
-		texts.row(3, "issuer", "issuer", 1, &s.Issuer, &op.Issuer, "keyquorum", checkIssuer),
+		texts.row(3, "issuer", "issuer", 1, &s.Issuer, &op.Issuer, "keyquorum", checkName),
 		durations.row(4, "minTtl", "min_ttl_ms", 1, &s.MinTTL, &op.MinTTL, time.Second, upTo(MaxLifetime)),
 		durations.row(6, "maxTtl", "max_ttl_ms", 1, &s.MaxTTL, &op.MaxTTL, 24*time.Hour, s.checkMaxTTL),
 		durations.row(5, "defaultTtl", "default_ttl_ms", 1, &s.DefaultTTL, &op.DefaultTTL, 15*time.Minute, s.checkDefaultTTL),
@@ -45,6 +45,17 @@ func (op *UpdateSettings) table() []setting { return settingsTable(new(Settings)
 func byNumber(rows []setting) []setting {
 	slices.SortFunc(rows, func(a, b setting) int { return cmp.Compare(a.number, b.number) })
 	return rows
+}
+
+// formatOf returns the format that the values and changes in the rows need.
+func formatOf(rows []setting) int {
+	format := Format
+	for _, row := range rows {
+		if !row.isZero || row.hasChange {
+			format = max(format, row.format)
+		}
+	}
+	return format
 }
 
 // setting is a row of settingsTable.
@@ -74,12 +85,7 @@ var (
 	counts    = settingType[int]{(*codec).count, strconv.Itoa}
 	switches  = settingType[bool]{(*codec).bool, strconv.FormatBool}
 	texts     = settingType[string]{(*codec).text, func(s string) string { return s }}
-	times     = settingType[time.Time]{(*codec).time, func(t time.Time) string {
-		if t.IsZero() {
-			return ""
-		}
-		return t.UTC().Format(time.RFC3339Nano)
-	}}
+	times     = settingType[time.Time]{(*codec).time, func(t time.Time) string { return timeText(t, time.RFC3339Nano) }}
 )
 
 // row returns a row of settingsTable. change is nil if only the founding sets the value.

@@ -13,20 +13,24 @@ import (
 // reference.
 type View struct {
 	head
+	totals
 	// sessions has those with signing keys, ranked by when something is due for them.
 	sessions cowtree.Tree[string, record]
 	// details ranks the sessions that can refresh by their ends.
-	details     cowtree.Tree[string, packed]
-	detailBytes int
-	// marks has the users whose legacy tokens are refused, and markSum is the sum of their hashes.
-	marks   cowtree.Tree[string, string]
-	markSum uint64
-	dormant int
-	keys    int
-	// sealed counts the keys by the master key that encrypts them. It follows from the sessions.
-	sealed tally
+	details cowtree.Tree[string, packed]
+	// marks has the users whose legacy tokens are refused.
+	marks cowtree.Tree[string, string]
 	// sum is the sessionSum of all sessions and details.
 	sum uint64
+}
+
+// totals follow from the trees, and are kept up to date with each change.
+type totals struct {
+	keys, dormant, detailBytes int
+	// sealed counts the keys by the master key that encrypts them.
+	sealed tally
+	// markSum is the sum of the hashes of the marked users.
+	markSum uint64
 }
 
 // head is the part of the state without the sessions. Its slices are replaced, never changed.
@@ -58,7 +62,7 @@ type head struct {
 
 func emptyView() *View {
 	return &View{
-		sealed: tally{}, sessions: cowtree.New(byName),
+		totals: totals{sealed: tally{}}, sessions: cowtree.New(byName),
 		details: cowtree.New(byPackedName), marks: cowtree.New(byUser),
 	}
 }
