@@ -17,10 +17,8 @@ const RequestIDHeader = "Keyquorum-Request-Id"
 // call is what the server knows about a request besides its body. One goroutine at a time uses it.
 type call struct {
 	id string
-	// kind names the limit that the request counts against.
-	kind string
-	// writes is set if the procedure changes the state.
-	writes bool
+	// limit is the one that the request counts against.
+	limit *limit
 	// who is the caller.
 	who *caller
 	// forwarded is set if another node sent the request on to this one.

@@ -104,7 +104,7 @@ func (e *edge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer e.callers.release(c.who, to.limit)
 	}
 	if !to.limit.acquire() {
-		e.refuseForLimit(w, r, c, to.limit, known)
+		e.refuseForLimit(w, r, c, known)
 		return
 	}
 	defer to.limit.release()
@@ -154,7 +154,7 @@ func (e *edge) openStream(w http.ResponseWriter, r *http.Request, c *call) {
 	}
 }
 
-// classify returns the route of a request, and notes its kind in c.
+// classify returns the route of a request, and notes its limit in c.
 func (e *edge) classify(r *http.Request, c *call) (route, bool) {
 	to, known := e.routes[r.URL.Path]
 	if !known {
@@ -171,8 +171,7 @@ func (e *edge) classify(r *http.Request, c *call) (route, bool) {
 	if c.forwarded = isForwarded(r); c.forwarded {
 		to = e.forwarded[to.limit.class]
 	}
-	c.kind = to.limit.name
-	c.writes = c.forwarded || to.limit.class.Writes()
+	c.limit = to.limit
 	return to, known
 }
 
@@ -228,19 +227,19 @@ func flush(w http.ResponseWriter, r *http.Request) {
 }
 
 // refuseForLimit answers a request that is beyond a limit. Callers of no known procedure are cut off.
-func (e *edge) refuseForLimit(w http.ResponseWriter, r *http.Request, c *call, full *limit, known bool) {
+func (e *edge) refuseForLimit(w http.ResponseWriter, r *http.Request, c *call, known bool) {
 	if !known {
-		e.logFull(r.Context(), full)
+		e.logFull(r.Context(), c.limit)
 		panic(http.ErrAbortHandler)
 	}
-	e.refuseUnread(w, r, c, e.beyondLimit(r.Context(), c, full))
+	e.refuseUnread(w, r, c, e.beyondLimit(r.Context(), c))
 }
 
 // beyondLimit reports that a call exceeds a limit of the node, and returns its error.
-func (e *edge) beyondLimit(ctx context.Context, c *call, full *limit) *connect.Error {
-	e.logFull(ctx, full)
+func (e *edge) beyondLimit(ctx context.Context, c *call) *connect.Error {
+	e.logFull(ctx, c.limit)
 	e.metrics.noteOverload(c)
-	return overloaded(full.name, fmt.Errorf("the limit is %d", full.most))
+	return overloaded(c.limit.name, fmt.Errorf("the limit is %d", c.limit.most))
 }
 
 func (e *edge) logFull(ctx context.Context, full *limit) {

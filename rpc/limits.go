@@ -53,9 +53,6 @@ func (l Limits) validate() error {
 // maxRefusals limits the refusals that are sent at a time.
 const maxRefusals = 1024
 
-// streamKind names the limit on streams.
-const streamKind = "stream"
-
 // The classes of requests that only nodes send. They continue those of rpcspec.
 const (
 	forwards = rpcspec.Classes + iota // writes that other nodes forward
@@ -85,7 +82,7 @@ func newLimits(l Limits) map[rpcspec.Class]*limit {
 		rpcspec.Bulk:         newLimit("bulk", cmp.Or(l.Bulk, 64)),
 		rpcspec.Sessions:     newLimit("sessions", cmp.Or(l.Bulk, 512)),
 		rpcspec.Follow:       newLimit("follow", cmp.Or(l.Follows, 16384)),
-		rpcspec.Stream:       newLimit(streamKind, cmp.Or(l.Streams, 1024)),
+		rpcspec.Stream:       newLimit("stream", cmp.Or(l.Streams, 1024)),
 		forwards:             newLimit("forwarded", cmp.Or(l.Forwards, 1024)),
 		forwardedRevocations: newLimit("forwarded revocation", cmp.Or(l.Forwards, 1024)),
 		peers:                newLimit("peer", cmp.Or(l.Peers, 256)),

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 )
 
 // Overload remembers when a handler last refused a request because of a limit. Its zero value is ready for use, and it
@@ -43,14 +45,14 @@ func (m *metrics) noteOverload(c *call) {
 	if c.header != nil {
 		c.header.Set("Retry-After", "1")
 	}
-	m.overloaded.WithLabelValues(c.kind).Inc()
-	if c.kind == streamKind {
+	m.overloaded.WithLabelValues(c.limit.name).Inc()
+	if c.limit.class == rpcspec.Stream {
 		return // its caller goes on with requests
 	}
 	m.overload.mu.Lock()
 	defer m.overload.mu.Unlock()
-	m.overload.at, m.overload.kind, m.overload.caller = time.Now(), c.kind, c.who.actor
-	if c.writes {
+	m.overload.at, m.overload.kind, m.overload.caller = time.Now(), c.limit.name, c.who.actor
+	if c.forwarded || c.limit.class.Writes() {
 		m.overload.writeAt = m.overload.at
 	}
 }

@@ -25,7 +25,7 @@ func TestStreamsServeTheStreamedRPCs(t *testing.T) {
 	services := new(fakeNode).config().Services
 	for _, row := range rpcspec.All {
 		if services.OnStreams(row.Path) != row.Streamed {
-			t.Errorf("%s has Streamed: %v in internal/rpcspec/table.go, but rpc/streammethods.go says the opposite", row.Path, row.Streamed)
+			t.Errorf("%s has Streamed: %v in internal/rpcspec/table.go, but streamedMethods in rpc/services.go says the opposite", row.Path, row.Streamed)
 		}
 	}
 }

@@ -161,7 +161,6 @@ type streamedCall struct {
 	msg    *v1.StreamRequest_Call
 	call   call
 	method streamedMethod
-	limit  *limit
 }
 
 // admit authorizes a call and counts it against the limits. After a nil error, serve must follow.
@@ -173,9 +172,9 @@ func (s *stream) admit(ctx context.Context, m *v1.StreamRequest_Call) (*streamed
 		return nil, withRequestInfo(err, id)
 	}
 	r, to := s.opening.request, s.edge.routes[method.Path]
-	job := &streamedCall{msg: m, method: method, limit: to.limit}
+	job := &streamedCall{msg: m, method: method}
 	c := &job.call
-	*c = call{id: id, kind: to.limit.name, writes: method.Class.Writes()}
+	*c = call{id: id, limit: to.limit}
 	if err := s.acquire(r, c, to, len(m.GetRequest())); err != nil {
 		s.edge.reportRefusal(r, m.GetProcedure(), c, err.Code().String())
 		return nil, withRequestInfo(err, id)
@@ -217,7 +216,7 @@ func (s *stream) acquire(r *http.Request, c *call, to route, size int) (err *con
 	}
 	if !to.limit.acquire() {
 		s.edge.callers.release(c.who, to.limit)
-		return s.edge.beyondLimit(r.Context(), c, to.limit)
+		return s.edge.beyondLimit(r.Context(), c)
 	}
 	return nil
 }
@@ -225,8 +224,8 @@ func (s *stream) acquire(r *http.Request, c *call, to route, size int) (err *con
 // release frees what a call holds, once its reply has been sent.
 func (s *stream) release(job *streamedCall) {
 	s.edge.metrics.inFlight.Dec()
-	job.limit.release()
-	s.edge.callers.release(job.call.who, job.limit)
+	job.call.limit.release()
+	s.edge.callers.release(job.call.who, job.call.limit)
 }
 
 func (s *stream) serve(job *streamedCall) {
