@@ -75,7 +75,7 @@ func parseSetting(f protoreflect.FieldDescriptor, text string) (protoreflect.Val
 	word, wanted := strings.TrimSpace(text), "text in UTF-8"
 	switch f.Kind() {
 	case protoreflect.MessageKind:
-		m, err := parseTimeSetting(f.Name(), word)
+		m, err := parseTimeSetting(f, word)
 		return protoreflect.ValueOfMessage(m.ProtoReflect()), err
 	case protoreflect.BoolKind:
 		if on, err := cli.ParseBool(word); err == nil {
@@ -105,14 +105,14 @@ func parseSetting(f protoreflect.FieldDescriptor, text string) (protoreflect.Val
 	return protoreflect.Value{}, fmt.Errorf("%q is not a value for it: write %s", text, wanted)
 }
 
-// parseTimeSetting returns a duration, or the time of adopt-until.
-func parseTimeSetting(name protoreflect.Name, text string) (proto.Message, error) {
-	if name == "forget_after" && strings.EqualFold(text, "never") ||
-		name == "adopt_until" && strings.EqualFold(text, "now") {
+// parseTimeSetting returns a duration or a time, depending on the type of the field.
+func parseTimeSetting(f protoreflect.FieldDescriptor, text string) (proto.Message, error) {
+	isTime := f.Message().Name() == "Timestamp"
+	if f.Name() == "forget_after" && strings.EqualFold(text, "never") || isTime && strings.EqualFold(text, "now") {
 		text = "0s"
 	}
 	d, err := cli.ParseDuration(text)
-	if name != "adopt_until" {
+	if !isTime {
 		return durationpb.New(d), err
 	}
 	at, ok := cli.ParseInstant(text)

@@ -10,10 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/rpcspec"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -122,24 +121,15 @@ func advice(e *rpcclient.Error) string {
 		if e.RequestID == "" {
 			return unreached(e)
 		}
-		return unavailable[reasonOf(e)]
+		return unavailable[e.Reason()]
 	case rpcclient.ErrDeadlineExceeded:
 		return "try again, or allow more time with --timeout"
 	case rpcclient.ErrOutcomeUnknown:
-		switch e.Op {
-		case "Revoke", "RevokeOthers", "RevokeEverybody", "SetClaims":
-			return "run it again: until it succeeds, some nodes may accept the tokens"
-		case "Login", "Refresh":
-			return "run it again"
-		}
-		return "check with " + lookUp(e.Op) + " whether it was done"
+		return rpcspec.Named(e.Op).Advice.Unknown
 	case rpcclient.ErrUnauthenticated:
 		return "authenticate with --tls-cert and --tls-key, or with --api-token-file"
 	case rpcclient.ErrConflict:
-		if e.Op == "Refresh" {
-			return `begin a new session with "keyquorum issue USER --refresh"`
-		}
-		return "another change came first: see " + lookUp(e.Op)
+		return rpcspec.Named(e.Op).Advice.Conflict
 	case rpcclient.ErrInternal:
 		if e.RequestID == "" {
 			return "check that --addr names a Keyquorum node, or try another node"
@@ -157,19 +147,6 @@ var unavailable = map[v1.Unavailable_Reason]string{
 	v1.Unavailable_NO_LEADER:   "try again in a few seconds: a leader is being elected",
 	v1.Unavailable_CUT_OFF:     "start the members that are down, which \"keyquorum status\" shows, or try another node with --addr",
 	v1.Unavailable_BUSY:        "try again in a moment, or try another node with --addr",
-}
-
-func reasonOf(e *rpcclient.Error) v1.Unavailable_Reason {
-	if wire, ok := errors.AsType[*connect.Error](e); ok {
-		for _, d := range wire.Details() {
-			if m, err := d.Value(); err == nil {
-				if why, ok := m.(*v1.Unavailable); ok {
-					return why.GetReason()
-				}
-			}
-		}
-	}
-	return v1.Unavailable_UNSPECIFIED
 }
 
 // unreached returns what to do if no node received the request.
@@ -191,19 +168,4 @@ func unreached(e *rpcclient.Error) string {
 		return "set --tls-ca to that CA"
 	}
 	return "" // the message says which side to correct
-}
-
-// lookUp returns the command that shows what a call was to change.
-func lookUp(op string) string {
-	switch op {
-	case "Init", "Remove", "SetTime", "Upgrade":
-		return "\"keyquorum status\""
-	case "RetireMasterKey":
-		return "\"keyquorum keyring\""
-	case "UpdateSettings":
-		return "\"keyquorum settings\""
-	case "CreateAPIToken", "RevokeAPIToken":
-		return "\"keyquorum api-token\""
-	}
-	return "\"keyquorum sessions USER\""
 }
