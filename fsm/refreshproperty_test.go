@@ -3,12 +3,13 @@ package fsm
 import (
 	"bytes"
 	"cmp"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // walk sends random operations to an FSM, and compares it with a ledger after each.
@@ -24,11 +25,9 @@ type walk struct {
 	stale uint64
 }
 
-var walks = flag.Uint64("walks", 60, "the number of seeds of TestRefreshingAgreesWithItsModel")
-
 func TestRefreshingAgreesWithItsModel(t *testing.T) {
 	seen, ran := map[string]int{}, 0
-	for seed := range *walks {
+	for seed := range testkit.ByLevel[uint64](15, 60, 600) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			ran++
 			w := &walk{t: t, r: upgradedRig(t), rand: rand.New(rand.NewPCG(seed, 0)), seen: seen, ledger: ledger{

@@ -24,6 +24,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/secret"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/internal/token"
 	"github.com/keyquorum/keyquorum/rpc"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
@@ -92,7 +93,7 @@ type secured struct {
 
 func secureServer(t *testing.T, change ...func(*rpc.Config)) *secured {
 	t.Helper()
-	s := &secured{server: &server{node: &fakeNode{}, logs: new(lockedBuffer)}, ca: certstest.New(t)}
+	s := &secured{server: &server{node: &fakeNode{}, logs: new(testkit.Log)}, ca: certstest.New(t)}
 	s.node.bearers = make(map[string]rpc.Bearer)
 	for _, role := range callerRoles {
 		s.node.bearers["token-"+string(role)] = rpc.Bearer{ID: string(role), Roles: []identity.Role{role}}

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // At the limit, the connection that was idle longest is closed. A connection with a request in flight stays open, also with
@@ -97,7 +99,7 @@ func TestMessagesOfNetHTTPAreLogged(t *testing.T) {
 			t.Errorf("the log has %s", log)
 		}
 	})
-	faulty := &server{logs: new(lockedBuffer)}
+	faulty := &server{logs: new(testkit.Log)}
 	faulty.listen(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("odd") }))
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, faulty.url, http.NoBody)
 	if err != nil {

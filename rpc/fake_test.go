@@ -1,7 +1,6 @@
 package rpc_test
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/rpc"
 	peerv1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/peer/v1"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -286,31 +286,14 @@ const secretToken = "eyJsecret.token.whole"
 type server struct {
 	node *fakeNode
 	url  string
-	logs *lockedBuffer
+	logs *testkit.Log
 	reg  *prometheus.Registry
 	http *http.Client
 }
 
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
-}
-
 func serve(t testing.TB, change func(*rpc.Config)) *server {
 	t.Helper()
-	s := &server{node: &fakeNode{}, logs: new(lockedBuffer), reg: prometheus.NewRegistry()}
+	s := &server{node: &fakeNode{}, logs: new(testkit.Log), reg: prometheus.NewRegistry()}
 	cfg := s.node.config()
 	cfg.Registry, cfg.Logger = s.reg, s.log()
 	if change != nil {

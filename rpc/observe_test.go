@@ -20,6 +20,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/rpc"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
@@ -371,7 +372,7 @@ func BenchmarkRPC(b *testing.B) {
 		func(context.Context, *v1.VerifyRequest) (*v1.VerifyResponse, error) {
 			return s.node.verdict, nil
 		}))
-	bare := &server{node: s.node, logs: new(lockedBuffer)}
+	bare := &server{node: s.node, logs: new(testkit.Log)}
 	bare.listen(b, mux)
 	request := &v1.VerifyRequest{Token: strings.Repeat("x", 400)}
 	for _, c := range []struct {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/rpc"
 )
 
@@ -57,7 +58,7 @@ func (p *pipes) dial(host string) net.Conn {
 // serveInBubble is like serve, with pipes for the network.
 func serveInBubble(t *testing.T, maxConns int, change func(*rpc.Config)) (*server, *pipes) {
 	t.Helper()
-	s := &server{node: &fakeNode{}, logs: new(lockedBuffer), reg: prometheus.NewRegistry()}
+	s := &server{node: &fakeNode{}, logs: new(testkit.Log), reg: prometheus.NewRegistry()}
 	cfg := s.node.config()
 	cfg.Hosts, cfg.Logger, cfg.Registry = []string{"node"}, s.log(), s.reg
 	if change != nil {
@@ -227,7 +228,7 @@ func over(t *testing.T, p *pipes, host string, http2 bool) *http.Client {
 // raw sends text unchanged, and reads until the server or the test closes the connection.
 func raw(t *testing.T, c net.Conn, text string) func() string {
 	t.Helper()
-	var got lockedBuffer
+	var got testkit.Log
 	done := make(chan struct{})
 	go func() { defer close(done); _, _ = io.Copy(&got, c) }()
 	t.Cleanup(func() {

@@ -15,13 +15,14 @@ import (
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/rpc"
 )
 
 // secureInBubble is like secureServer, with pipes for the network.
 func secureInBubble(t *testing.T, ca *certstest.CA, change func(*rpc.Config)) (*server, *pipes) {
 	t.Helper()
-	s := &server{node: &fakeNode{}, logs: new(lockedBuffer)}
+	s := &server{node: &fakeNode{}, logs: new(testkit.Log)}
 	cfg := s.node.config()
 	cfg.Logger, cfg.Bearer = s.log(), s.node.bearer
 	if change != nil {

@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
@@ -56,6 +57,7 @@ func TestAfterAFailureTheMembersAreRequestedImmediately(t *testing.T) {
 
 // Another node may now have the address of a stopped node, and name only itself as a member.
 func TestOneAnswerDoesNotRemoveTheOtherNodes(t *testing.T) {
+	testkit.Full(t)
 	withNodes(t, 3, func(t *testing.T, f *testCluster) {
 		c := f.clientOf(f.nodes)
 		stop := f.load(c)
@@ -176,6 +178,7 @@ func TestAMemberIsNotUsedBecauseItRefuses(t *testing.T) {
 }
 
 func TestANodeOfAnotherClusterIsNotAskedUntilItReturns(t *testing.T) {
+	testkit.Full(t)
 	withNodes(t, 3, func(t *testing.T, f *testCluster) {
 		f.members.ClusterId = "c-1"
 		c := f.clientOf(f.nodes)
@@ -249,6 +252,7 @@ func TestAnAbsentMemberIsNotAsked(t *testing.T) {
 }
 
 func TestARemovedNodeIsNotProbed(t *testing.T) {
+	testkit.Full(t)
 	withNodes(t, 3, func(t *testing.T, f *testCluster) {
 		stop := f.load(f.clientOf(f.nodes[:1]))
 		rest(time.Second)

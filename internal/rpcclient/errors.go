@@ -107,6 +107,9 @@ type Error struct {
 // Kind returns the kind of the error, such as ErrUnavailable.
 func (e *Error) Kind() error { return e.kind }
 
+// Reason returns why a node was unavailable, if it said so.
+func (e *Error) Reason() v1.Unavailable_Reason { return e.reason }
+
 // Unwrap returns the kind and the cause.
 func (e *Error) Unwrap() []error {
 	if e.cause == nil {

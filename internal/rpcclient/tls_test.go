@@ -22,6 +22,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func must(t testing.TB, err error) {
@@ -238,6 +239,7 @@ func TestPlainHTTPToANodeWithTLSIsExplained(t *testing.T) {
 // each side trusts both CAs in between. The nodes restart now and then, since open connections stay open after their certificates
 // have expired.
 func TestANewCAUnderLoad(t *testing.T) {
+	testkit.Full(t)
 	withNodes(t, 3, func(t *testing.T, f *testCluster) {
 		old, next := newCA(t), newCA(t)
 		nodes := f.secure(old, certs.Identified)
