@@ -16,6 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // kept is a sink that stores all records.
@@ -287,6 +288,18 @@ func TestEachChangeHasAnAuditRecord(t *testing.T) {
 	}
 	if len(kinds) < 16 {
 		t.Errorf("only %d kinds were found", len(kinds))
+	}
+}
+
+func TestEachKindOfRecordIsListedAndDescribed(t *testing.T) {
+	pages := testkit.Pages(t)
+	for _, kind := range allKinds(t) {
+		if !slices.Contains(audit.Kinds(), kind) {
+			t.Errorf("%s needs a place in userKinds or clusterKinds in internal/audit/record.go", kind)
+		}
+		if !slices.ContainsFunc(pages, func(p testkit.Page) bool { return strings.Contains(p.Prose, "`"+string(kind)+"`") }) {
+			t.Errorf("%s is missing in the manual's table of audit records", kind)
+		}
 	}
 }
 

@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func TestUpgradeNeedsAllMembersAndHappensOnce(t *testing.T) {
@@ -28,6 +31,19 @@ func TestUpgradeNeedsAllMembersAndHappensOnce(t *testing.T) {
 	}
 	r.refused(at(3), PutMember{Member{ID: "n3", Format: 1}}, CodeFormat)
 	r.ok(at(3), PutMember{Member{ID: "n3", Format: 2}})
+}
+
+func TestEachFormatHasGoldenFilesAndADescription(t *testing.T) {
+	page := testkit.ReadPage(t, "docs/internals/formats.md")
+	for format := Format; format <= NewestFormat; format++ {
+		folder := fmt.Sprint("test/compat/fsm/format-", format)
+		if files, _ := os.ReadDir(testkit.Root(folder)); len(files) == 0 {
+			t.Errorf(`%s has no golden files: add an operation of that format to everyOp, and run "go test ./fsm -update"`, folder)
+		}
+		if !strings.Contains(page.Prose, fmt.Sprintf("\n| %d |", format)) {
+			t.Errorf("the table of formats in %s needs a row for format %d", page.Path, format)
+		}
+	}
 }
 
 func TestOnlyKnownFormatsCanBeSet(t *testing.T) {

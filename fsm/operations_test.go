@@ -7,7 +7,15 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+
+	"google.golang.org/protobuf/encoding/protowire"
 )
+
+// releasedOperations has the field numbers of the operations of each released format. A list never changes.
+var releasedOperations = map[int][]protowire.Number{
+	1: {2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 30, 31, 32, 40, 41},
+	2: {17, 18, 19, 20, 21},
+}
 
 // The source, log.proto, the table and everyOp have the same operations.
 func TestEachOperationHasARow(t *testing.T) {
@@ -27,10 +35,13 @@ func TestEachOperationHasARow(t *testing.T) {
 	for _, o := range operations {
 		rows = append(rows, o.typ.Name())
 		if field := fields.ByNumber(o.field); field == nil || string(field.Message().Name()) != o.typ.Name() {
-			t.Errorf("%s is not field %d of Command", o.typ, o.field)
+			t.Errorf("%s is not field %d of Command in log.proto", o.typ, o.field)
+		}
+		if fields, released := releasedOperations[o.format]; released && !slices.Contains(fields, o.field) {
+			t.Errorf("nodes of format %d do not know %s: give its row in operations.go an unreleased format", o.format, o.typ)
 		}
 		if !slices.ContainsFunc(everyOp(), func(op Op) bool { return reflect.TypeOf(op) == o.typ }) {
-			t.Errorf("everyOp lacks %s", o.typ)
+			t.Errorf("everyOp in entry_test.go lacks %s", o.typ)
 		}
 	}
 	slices.Sort(declared)

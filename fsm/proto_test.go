@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +15,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
+
+	"github.com/keyquorum/keyquorum/internal/audit"
 )
 
 // schema returns log.proto, as "make generate" has compiled it.
@@ -71,6 +74,10 @@ func TestSessionRecordsAreProtobuf(t *testing.T) {
 
 // TestAuditRecordsAreProtobuf: the encoding matches log.proto, and has no key material.
 func TestAuditRecordsAreProtobuf(t *testing.T) {
+	fields := schema().Messages().ByName("AuditRecord").Fields().Len() - 1 // without the format
+	if n := reflect.TypeFor[audit.Record]().NumField(); n != fields {
+		t.Errorf("audit.Record has %d fields, and AuditRecord in log.proto %d", n, fields)
+	}
 	r, k := audited(t)
 	r.ok(at(0), PutMember{Member{ID: "n1", Name: strings.Repeat("ü", 100), Format: 1}})
 	r.ok(at(1), Issue{User: "ada", Candidate: &Candidate{Random: 1, Sealed: []byte("material")}, TokenID: "jti"})

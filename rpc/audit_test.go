@@ -24,3 +24,30 @@ func TestAuditRecordsAreTheSameAfterTheirTransfer(t *testing.T) {
 		t.Error("half a hash is accepted")
 	}
 }
+
+func TestEachFieldOfAnAuditRecordIsHashedStoredAndSent(t *testing.T) {
+	empty, _ := audit.Head{}.Next(new(audit.Record), nil)
+	for field := range reflect.TypeFor[audit.Record]().Fields() {
+		var want audit.Entry
+		switch v := reflect.ValueOf(&want.Record).Elem().FieldByIndex(field.Index); {
+		case v.CanInt():
+			v.SetInt(1_800_000_000)
+		case v.CanUint():
+			v.SetUint(7)
+		case v.Kind() == reflect.String:
+			v.SetString("x")
+		default:
+			v.Set(reflect.ValueOf([]audit.Change{{Name: "n", From: "f", To: "t"}}))
+		}
+		if head, _ := (audit.Head{}).Next(&want.Record, nil); head.Hash == empty.Hash {
+			t.Errorf("%s is not hashed: add it in internal/audit/encode.go", field.Name)
+		}
+		line, _ := audit.AppendLine(nil, &want)
+		if got, err := audit.ParseLine(line); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s is lost in a file: add it in internal/audit/line.go", field.Name)
+		}
+		if got, err := rpc.AuditEntries(rpc.AuditMessages([]audit.Entry{want})); err != nil || !reflect.DeepEqual(got[0], want) {
+			t.Errorf("%s is lost in an answer: add it in audit.proto and rpc/audit.go", field.Name)
+		}
+	}
+}
