@@ -18,7 +18,8 @@ type APIToken struct {
 	Name string
 	// Roles are sorted, without duplicates. The package rpc defines what they allow.
 	Roles []string
-	// Hash is the SHA-256 of the token. It is empty once the token was revoked: what is left then shows what the token made.
+	// Hash is the SHA-256 of the token. It is empty once the token was revoked. The record stays, so that the
+	// tokens that it created can still be found.
 	Hash []byte
 	// Expires is in whole milliseconds; zero means never.
 	Expires time.Time
@@ -29,15 +30,15 @@ type APIToken struct {
 	Limits  Limits
 }
 
-// keepExpired is for how long an expired API token is kept at most, if the place is needed.
+// keepExpired is the longest that an expired API token is protected from removal when the table is full.
 const keepExpired = 30 * 24 * time.Hour
 
 // Limits say what an API token can be used for. A limit that is not set restricts nothing. The package rpc enforces them, except for
 // the lifetime of tokens that are issued without one.
 type Limits struct {
-	// Users and UserPrefixes are the users for whom it can be used: by their names, and by the beginnings of their names.
+	// Users and UserPrefixes restrict it to users with one of these names, or whose names begin with one of these prefixes.
 	Users, UserPrefixes []string
-	// Audiences are what the audience of an issued token can have. It must have one then.
+	// Audiences restricts the audiences of issued tokens. If it is set, each issued token must name an audience.
 	Audiences []string
 	// MaxTTL is the longest lifetime of an issued token, in whole milliseconds.
 	MaxTTL time.Duration
@@ -57,15 +58,15 @@ func (l *Limits) check() *Refusal {
 		field string
 		names []string
 	}{{"limits.users", l.Users}, {"limits.userPrefixes", l.UserPrefixes}, {"limits.audiences", l.Audiences}} {
-		if len(list.names) > maxLimits {
-			return invalid(list.field, "must not be more than %d", maxLimits)
+		if len(list.names) > maxLimitNames {
+			return invalid(list.field, "must not have more than %d entries", maxLimitNames)
 		}
 		for i, name := range list.names {
 			if r := checkName(fmt.Sprintf("%s[%d]", list.field, i), name); r != nil {
 				return r
 			}
-			if size += len(name); size > maxNames {
-				return invalid("limits", "must not have names of more than %d bytes in all", maxNames)
+			if size += len(name); size > maxLimitBytes {
+				return invalid("limits", "must not have more than %d bytes of names in total", maxLimitBytes)
 			}
 		}
 	}
@@ -81,7 +82,7 @@ func (t *APIToken) check() *Refusal {
 	case len(t.Hash) != hashLen && !t.revoked():
 		return invalid("hash", "must have %d bytes", hashLen)
 	case len(t.Roles) == 0 || len(t.Roles) > maxRoles:
-		return invalid("roles", "must be 1 to %d", maxRoles)
+		return invalid("roles", "must have 1 to %d entries", maxRoles)
 	case !t.Expires.IsZero() && (t.Expires.UnixMilli() <= 0 || t.Expires.UnixMilli() > maxTime):
 		return invalid("expires", "is out of range")
 	case t.Expires.Nanosecond()%int(time.Millisecond) != 0:
@@ -92,7 +93,7 @@ func (t *APIToken) check() *Refusal {
 			return invalid("roles", "must have 1 to %d bytes each", maxRole)
 		}
 		if i > 0 && role <= t.Roles[i-1] {
-			return invalid("roles", "must be in order, each once")
+			return invalid("roles", "must be sorted, without duplicates")
 		}
 		if r := checkText("roles", role, true); r != nil {
 			return r
@@ -121,8 +122,8 @@ func (t *APIToken) fields(c *codec) {
 	c.duration(12, "max_session_ms", &t.Limits.MaxSession)
 }
 
-// PutAPIToken adds a token. The entry determines Created and Creator. If there are MaxAPITokens already, the one that ended first is
-// removed, unless it made others; if there is none, the operation is refused.
+// PutAPIToken adds a token. The entry determines Created and Creator. If there are MaxAPITokens already, it removes the
+// token that ended first, among those that created no others. If there is no such token, the operation is refused.
 type PutAPIToken struct{ Token APIToken }
 
 func (op PutAPIToken) check() *Refusal {
@@ -134,8 +135,8 @@ func (op PutAPIToken) check() *Refusal {
 
 func (op *PutAPIToken) fields(c *codec) { c.message(1, "token", &op.Token) }
 
-// apply also refuses a caller that has expired by the log's time if the entry has no time: checkCaller accepts it then, since the log can
-// be ahead. If the clocks have fallen behind instead, an expired API token must not make a new one.
+// apply is stricter than checkCaller. In an entry without a time, checkCaller accepts a caller that has expired by the log's time,
+// because that time can be ahead. But the clocks may be behind instead, and an expired API token must never create a new one.
 func (op PutAPIToken) apply(d *draft, _ *Result) *Refusal {
 	if i, _, found := d.caller(); found && d.apiTokens[i].expiredAt(d.now) {
 		return &Refusal{Code: CodeUnknownCaller, Message: "the API token has expired, by the log's time: use another one, or a client certificate"}
@@ -187,10 +188,10 @@ const (
 	hashLen  = 32
 	maxRoles = 8
 	maxRole  = 32
-	// maxLimits is the highest number of names in each list of Limits, and maxNames that of bytes in all its names: after each change of a
-	// token, all tokens are hashed while other writes wait.
-	maxLimits = 16
-	maxNames  = 2048
+	// maxLimitNames limits the names in each list of Limits, and maxLimitBytes their total length. Both are low because
+	// all tokens are hashed after each change of one, while other writes wait.
+	maxLimitNames = 16
+	maxLimitBytes = 2048
 )
 
 // APIToken returns the token with the id.
@@ -217,8 +218,8 @@ const apiTokenActor = "token:"
 // APITokenActor returns the Origin.Actor of a caller that authenticated with an API token.
 func APITokenActor(id string) string { return apiTokenActor + id }
 
-// caller returns the index of the API token that the present command comes from. used is false if it comes from none, and found if there
-// is no such token.
+// caller returns the index of the API token that the present command comes from. used reports whether the caller
+// used an API token, and found whether the state has that token.
 func (d *draft) caller() (i int, used, found bool) {
 	id, used := strings.CutPrefix(d.trail.origin.Actor, apiTokenActor)
 	if used {
@@ -240,8 +241,8 @@ func (d *draft) callerLimits() Limits {
 	return Limits{}
 }
 
-// checkCaller refuses a command if it comes from an API token that was revoked or has expired. So it is the order of the log that
-// decides, whichever node passed the command on, and however late.
+// checkCaller refuses a command if it comes from an API token that was revoked or has expired. The order of the log
+// decides this, no matter which node forwarded the command, or how late.
 func (d *draft) checkCaller() *Refusal {
 	i, used, found := d.caller()
 	switch {
@@ -270,7 +271,7 @@ func (d *draft) putAPIToken(t APIToken) *Refusal {
 		return &Refusal{Code: CodeAPITokenExists, Field: "id", Message: "there is an API token with this id already"}
 	}
 	if len(d.apiTokens) >= MaxAPITokens && !d.forgetAPIToken() {
-		return &Refusal{Code: CodeTooManyAPITokens, Message: "the cluster has the highest number of API tokens: revoke those that are not needed"}
+		return &Refusal{Code: CodeTooManyAPITokens, Message: "the cluster has reached its limit of API tokens: revoke those that are not needed"}
 	}
 	t.Created, t.Creator = millis(d.now), d.trail.origin.Actor
 	i, _ := findAPIToken(d.apiTokens, t.ID)
@@ -279,10 +280,10 @@ func (d *draft) putAPIToken(t APIToken) *Refusal {
 	return nil
 }
 
-// forgetAPIToken removes the token that ended first, of those that made none of the others: what a thief made with a stolen one can
-// always be found. It returns false if there is none.
+// forgetAPIToken removes the token that ended first, and returns false if none can be removed. It keeps tokens that created
+// others, so that the tokens that a thief created with a stolen one can always be found.
 //
-// The log's time can be ahead, so an expired token is kept for as long again as it was valid, and for keepExpired at most.
+// The log's time can be ahead. So after its expiry, a token is kept for the length of its lifetime, but at most for keepExpired.
 func (d *draft) forgetAPIToken() bool {
 	made := make(map[string]bool) // by the actor that made a token
 	for i := range d.apiTokens {
@@ -319,7 +320,7 @@ func (d *draft) madeBy(id string) (made []APIToken) {
 
 func (d *draft) replaceAPITokens(all []APIToken) { d.apiTokens, d.tokensHash = all, 0 }
 
-// values returns what the audit record has of a token.
+// values returns the token's fields for its audit record.
 func (t *APIToken) values() []audit.Change {
 	return []audit.Change{
 		{Name: "name", To: t.Name},

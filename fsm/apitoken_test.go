@@ -198,7 +198,7 @@ func TestInvalidAPITokensAreRefused(t *testing.T) {
 		"roles": func(t *APIToken) { t.Roles = nil },
 
 		"limits":                 func(t *APIToken) { t.Roles, t.Limits.MaxTTL = []string{"issuer", "operator"}, time.Minute },
-		"limits.users":           func(t *APIToken) { t.Limits.Users = slices.Repeat([]string{"a"}, maxLimits+1) },
+		"limits.users":           func(t *APIToken) { t.Limits.Users = slices.Repeat([]string{"a"}, maxLimitNames+1) },
 		"limits.userPrefixes[1]": func(t *APIToken) { t.Limits.UserPrefixes = []string{"a", ""} },
 		"limits.audiences[0]":    func(t *APIToken) { t.Limits.Audiences = []string{"a\n"} },
 		"limits.maxTtl":          func(t *APIToken) { t.Limits.MaxTTL = time.Millisecond },

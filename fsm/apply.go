@@ -56,7 +56,7 @@ func (d *draft) check(c *Command) *Refusal {
 		return &Refusal{Code: CodeNeedTime, Message: "the cluster's time is not known"}
 	}
 	if hasTrait(c.Op, issues) && d.endAfter != 0 {
-		return &Refusal{Code: CodeNeedTime, Message: "the cluster's time was set back, and tokens that are dated ahead are being ended: try again in some seconds"}
+		return &Refusal{Code: CodeNeedTime, Message: "the cluster's time was set back, and tokens that are dated ahead are being ended: try again in a few seconds"}
 	}
 	if r := c.check(); r != nil {
 		return r

@@ -42,13 +42,13 @@ func (d *draft) audit(r audit.Record) {
 	}
 }
 
-// about returns a record about a key of a session, without a kind.
-func about(s *Session, k *Key, why audit.Reason) audit.Record {
+// keyRecord returns a record about a key of a session, without a kind.
+func keyRecord(s *Session, k *Key, why audit.Reason) audit.Record {
 	return audit.Record{Subject: s.User(), Session: s.ID(), KeyID: k.ID.String(), Reason: why}
 }
 
-func (d *draft) deleted(s *Session, k *Key, why audit.Reason) {
-	record := about(s, k, why)
+func (d *draft) auditDeleted(s *Session, k *Key, why audit.Reason) {
+	record := keyRecord(s, k, why)
 	record.Kind = audit.KeyDeleted
 	d.audit(record)
 }

@@ -43,8 +43,8 @@ func (v *View) WithRevocationsOf(later *View) *View {
 	return d.finish()
 }
 
-// continues reports whether v still has t, a session of an earlier state that can refresh, with the same claims, and
-// has not found it to be dated ahead.
+// continues reports whether a refreshable session t of an earlier state is still in v. It must have the same claims, and
+// must not be dated ahead.
 func (v *View) continues(t *detail) bool {
 	now := refreshable(&v.details, t.name)
 	return now != nil && now.LastingID() == t.LastingID() && now.Renewed >= t.Renewed &&

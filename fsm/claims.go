@@ -97,7 +97,7 @@ func (d *draft) setClaims(s *Session, t *detail, sealed []byte) {
 	d.dropKeys(s)
 	t.Claims, t.claimsRevision = sealed, d.revision
 	d.putDetail(t)
-	record := about(s, &s.Active, "")
+	record := keyRecord(s, &s.Active, "")
 	record.Kind, record.Keys = audit.ClaimsChanged, uint64(s.keys())
 	d.audit(record)
 }

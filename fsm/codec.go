@@ -51,7 +51,7 @@ func (c *codec) fail(format string, args ...any) {
 
 func (c *codec) end() {
 	if len(c.b) > 0 {
-		c.fail("it has unknown fields, or fields in another order or form than they are written in")
+		c.fail("it has unknown fields, or fields that are not in their canonical order or form")
 	}
 }
 
@@ -73,7 +73,7 @@ func (c *codec) tag(n protowire.Number, typ protowire.Type) bool {
 	return true
 }
 
-// read takes a value of the given size from what is to be read. A size that is not the expected one is an error.
+// read consumes a value of the given size. It fails unless that is the canonical size, want.
 func (c *codec) read(name string, size, want int, isDefault bool) bool {
 	if size != want || isDefault && !c.explicit {
 		c.fail("%s is malformed", name)
@@ -240,7 +240,7 @@ func (c *codec) texts(n protowire.Number, name string, all *[]string) {
 	c.explicit = false
 }
 
-// grow makes room for the fields n that are to be read next.
+// grow allocates a list for the occurrences of field n that come next.
 func grow[T any](c *codec, n protowire.Number, all *[]T) {
 	if !c.reading || !c.has(n) {
 		return

@@ -145,7 +145,7 @@ func (cmd *Command) fields(c *codec) {
 			return
 		}
 	}
-	c.fail("it has no operation that is known, but %T", cmd.Op)
+	c.fail("its operation is unknown: %T", cmd.Op)
 }
 
 func (Tick) check() *Refusal { return nil }

@@ -78,9 +78,11 @@ func (t *detail) packWith(c *codec) packed {
 func (p packed) name() string { return prefixName(string(p)) }
 
 // encoded returns the fields after the name.
-func (p packed) encoded() []byte { return shared(string(p[nameOffset+len(p.name())+len(endOfName):])) }
+func (p packed) encoded() []byte {
+	return sharedBytes(string(p[nameOffset+len(p.name())+len(endOfName):]))
+}
 
-// endsName reports whether the name has the length that the prefix says, which the hash does not cover.
+// endsName checks the length of the name in the prefix, because the hash does not cover the prefix.
 func (p packed) endsName() bool {
 	return strings.Index(string(p[nameOffset:]), endOfName) == len(p.name())
 }
@@ -215,7 +217,7 @@ func (v *View) Label(user, id string) string {
 // putDetail adds a detail, or replaces that of the same session.
 func (d *draft) putDetail(t *detail) {
 	if old, ok := d.details.Get(t.name); ok {
-		d.discount(old)
+		d.subtractDetail(old)
 	}
 	p := t.packWith(&d.sum.codec)
 	d.details.Put(p)
@@ -230,14 +232,14 @@ func (d *draft) putDetail(t *detail) {
 func (d *draft) dropDetail(name string) {
 	if old, ok := d.details.Get(name); ok {
 		d.details.Delete(name)
-		if d.discount(old).Adopted {
+		if d.subtractDetail(old).Adopted {
 			d.mark(splitName(name).User)
 		}
 	}
 }
 
-// discount takes a detail out of all that follows from the details.
-func (d *draft) discount(p packed) *detail {
+// subtractDetail subtracts a detail from the totals and the sum, and returns it unpacked.
+func (d *draft) subtractDetail(p packed) *detail {
 	d.sum.total -= p.hash()
 	d.detailBytes -= p.size()
 	t := p.unpack()

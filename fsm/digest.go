@@ -30,8 +30,8 @@ func (s *sessionSum) hash(one *Session) uint64 {
 	return xxhash.Sum64(s.codec.b)
 }
 
-// errDamaged means that the sessions in memory are not those that the log led to.
-var errDamaged = errors.New("the keys in this node's memory are not those from the log: " +
+// errDamaged means that the sessions in memory differ from those that the log produced.
+var errDamaged = errors.New("the keys in this node's memory differ from those in the log: " +
 	"restart the node; if it happens again, check the machine's memory")
 
 // digest returns a hash of the whole state. It is the same on all nodes that have applied the same log, also after a restore. It

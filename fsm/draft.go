@@ -21,7 +21,7 @@ type draft struct {
 	timed bool
 	// digests has the digest after each entry with a Tick.
 	digests []digestAt
-	// ended has the keys that ended early, after the entry at allEnded, by which any key can have ended.
+	// allEnded is the position of the last entry that may have ended any key. ended has the keys that ended early since.
 	ended    []EndedKey
 	allEnded uint64
 }

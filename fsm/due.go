@@ -15,8 +15,8 @@ type Due struct {
 	NeedsKey bool
 }
 
-// idle is later than any time.
-const idle = 1 << 60
+// idleOffset is later than any time. Added to a due time, it marks a session that only waits to be forgotten.
+const idleOffset = 1 << 60
 
 // never is after any event.
 const never = cowtree.Unranked
@@ -31,7 +31,7 @@ func (s *Session) nextEvent() int64 {
 }
 
 // dueAt returns when something is due for the session, in milliseconds since the Unix epoch. If an unnamed session has
-// no key that waits for the expiry of a token, it is idle + LastExpiry: Settings.ForgetAfter can still change.
+// no key that waits for the expiry of a token, it is idleOffset + LastExpiry: Settings.ForgetAfter can still change.
 func (s *Session) dueAt() int64 {
 	switch at := s.nextEvent(); {
 	case at != never:
@@ -39,7 +39,7 @@ func (s *Session) dueAt() int64 {
 	case s.named():
 		return s.LastExpiry
 	}
-	return idle + s.LastExpiry
+	return idleOffset + s.LastExpiry
 }
 
 // forgetAt returns when an idle session is forgotten, in milliseconds, or never.
@@ -59,8 +59,8 @@ func (v *View) NextDue() (time.Time, bool) {
 	return time.UnixMilli(next), true
 }
 
-// Due returns up to limit sessions for which something is due at now, ordered by time. An Expire with an item for each of them
-// does it, if the time of its entry is not before now.
+// Due returns up to limit sessions for which something is due at now, ordered by time. To carry that out, propose an Expire
+// with an item for each of them, in an entry whose time is now or later.
 func (v *View) Due(now time.Time, limit int) []Due {
 	ms := now.UnixMilli()
 	due := v.dueIn(timedQueue, 0, ms, limit)

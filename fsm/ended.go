@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// keptEnded is how many keys a node remembers of those that ended early. It names all of them in one answer, if a caller has not heard of any.
+// keptEnded is how many keys that ended early a node remembers. A single answer to a caller can list all of them.
 const keptEnded = 1024
 
-// endedKeys are the keys that ended while they had live tokens. They are no part of the state: each node has its own.
+// endedKeys are the keys that ended while they had live tokens. They are not replicated: each node keeps its own list.
 type endedKeys struct {
 	mu   sync.Mutex
 	keys []EndedKey // in the order of the log
-	// since is the position from which on keys is complete.
+	// since is the position after which keys is complete.
 	since uint64
 }
 
@@ -37,8 +37,8 @@ func (e *endedKeys) add(all uint64, keys []EndedKey) {
 	}
 }
 
-// EndedAfter returns the keys that were revoked, or ended before Session.Until said so, by entries after a position, in the order of the log.
-// all is true if it cannot name them: any key can have ended.
+// EndedAfter returns the keys that entries after a position have revoked, or have ended earlier than Session.Until said.
+// They are in the order of the log. If it cannot list them, all is true: any key may have ended.
 //
 // Read a View first: EndedAfter then returns at least what ended up to its position.
 func (f *FSM) EndedAfter(position uint64) (keys []EndedKey, all bool) {
@@ -74,7 +74,7 @@ func (d *draft) revoked(s *Session) {
 	}
 }
 
-// endEarly notes which keys of old end early if now takes its place. now is nil if the session ends.
+// endEarly notes the keys that end early when the session old is replaced by now. now is nil if the session ends.
 func (d *draft) endEarly(old, now *Session) {
 	for _, k := range []*Key{&old.Active, old.Old} {
 		if !k.live(d.now) {

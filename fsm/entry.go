@@ -31,8 +31,8 @@ func EncodeEntry(e Entry) ([]byte, error) {
 }
 
 // DecodeEntry reads a log entry. It fails on everything that EncodeEntry would not have written: a newer format,
-// unknown fields, fields given twice, padded numbers, missing parts. If nodes of different builds could read an entry
-// differently, none of them accepts it.
+// unknown fields, fields given twice, padded numbers, missing parts. So no entry is accepted that
+// nodes of different builds could read differently.
 func DecodeEntry(b []byte) (Entry, error) {
 	var e Entry
 	if err := decode(b, &e); err != nil {

@@ -48,7 +48,7 @@ func (op Expire) apply(d *draft, r *Result) *Refusal {
 func (d *draft) expire(s *Session, c *Candidate, done *Expired) bool {
 	switch {
 	case d.settings.ends(s, d.now) && refreshable(d.details, s.name) != nil:
-		d.sleep(s, audit.Expiry)
+		d.makeDormant(s, audit.Expiry)
 		done.Deleted += s.keys()
 	case d.settings.ends(s, d.now):
 		d.end(s, audit.Expiry)
@@ -63,7 +63,7 @@ func (d *draft) expire(s *Session, c *Candidate, done *Expired) bool {
 		next.Old = nil
 		d.revision++
 		d.put(s, &next)
-		d.deleted(s, s.Old, audit.Expiry)
+		d.auditDeleted(s, s.Old, audit.Expiry)
 		done.Deleted++
 	default:
 		return false
@@ -77,14 +77,14 @@ func (d *draft) end(s *Session, why audit.Reason) {
 	d.dropFor(s, why)
 }
 
-// revokeFor is like end, for a session that nobody may accept any longer, by whatever clock.
+// revokeFor is like end, but also revokes the keys that have expired: a verifier with a slower clock could still accept them.
 func (d *draft) revokeFor(s *Session, why audit.Reason) {
 	d.revoked(s)
 	d.dropFor(s, why)
 }
 
 func (d *draft) dropFor(s *Session, why audit.Reason) {
-	record := about(s, &s.Active, why)
+	record := keyRecord(s, &s.Active, why)
 	record.Kind, record.Keys = audit.SessionEnded, d.drop(s)
 	d.audit(record)
 }

@@ -80,8 +80,8 @@ func (op Issue) apply(d *draft, r *Result) *Refusal {
 	return nil
 }
 
-// checkSession gets nil if there is no session. It refuses one that can refresh: a stolen access token could be renewed
-// without detection.
+// checkSession refuses a session that can refresh, because a stolen access token could otherwise be renewed without
+// detection. s is nil if there is no session.
 func (op Issue) checkSession(d *draft, s *Session) *Refusal {
 	if !op.Renews.IsZero() && (s == nil || !d.renewable(s, op.Renews)) {
 		r := logInAgain("the session has ended")
@@ -91,8 +91,8 @@ func (op Issue) checkSession(d *draft, s *Session) *Refusal {
 	if s == nil {
 		return nil
 	}
-	if t := refreshable(d.details, s.name); t != nil && !t.over(d.now) {
-		return &Refusal{Code: CodeRefreshOnly, Field: "session", Message: "gets new tokens only for its refresh token: " +
+	if t := refreshable(d.details, s.name); t != nil && !t.pastLimit(d.now) {
+		return &Refusal{Code: CodeRefreshOnly, Field: "session", Message: "has a refresh token, and gets new tokens only by a refresh: " +
 			"refresh it, revoke it first, or name another session"}
 	}
 	return nil
@@ -114,7 +114,7 @@ func (d *draft) issue(old, s *Session, exp int64, tokenID string, r *Result) {
 	r.Key, r.Issuer = s.Active, d.settings.Issuer
 	r.IssuedAt, r.ExpiresAt = time.Unix(d.now/1000, 0), time.Unix(exp, 0)
 	if d.settings.AuditIssued {
-		record := about(s, &s.Active, "")
+		record := keyRecord(s, &s.Active, "")
 		record.Kind, record.TokenID, record.Expires = audit.TokenIssued, tokenID, exp
 		d.audit(record)
 	}
@@ -126,8 +126,8 @@ func (d *draft) renewable(s *Session, id KeyID) bool {
 	return k.live(d.now) && !(d.settings.Mode == Strict && k == &s.Active && s.rotates(d.now))
 }
 
-// makeRoom ends sessions until the user can have another one: first those that are past their limit, then those that
-// were not renewed for longest.
+// makeRoom ends sessions until the user can have another one: first those that are past their limit, then the least
+// recently renewed ones.
 func (d *draft) makeRoom(user string, r *Result) {
 	if countOf(d.sessions, user)+countOf(d.details, user) < d.settings.SessionLimit() {
 		return // without unpacking any
@@ -140,7 +140,7 @@ func (d *draft) makeRoom(user string, r *Result) {
 	for i, s := range all {
 		renewed[i] = s.Renewed
 		if p, ok := d.details.Get(s.name); ok {
-			if t := p.times(); t.Expires != 0 && t.over(d.now) {
+			if t := p.times(); t.Expires != 0 && t.pastLimit(d.now) {
 				renewed[i] = 0
 			}
 		}
@@ -158,7 +158,7 @@ func (d *draft) displace(s *Session, why audit.Reason) {
 	switch t := refreshable(d.details, s.name); {
 	case t == nil:
 		d.end(s, why)
-	case t.over(d.now):
+	case t.pastLimit(d.now):
 		d.revokeFor(s, t.limitReason())
 	default:
 		d.revokeFor(s, why)

@@ -65,10 +65,10 @@ func (op Login) apply(d *draft, r *Result) *Refusal {
 	}
 	old, exists := d.session(op.User, op.Session)
 	switch stored := refreshable(d.details, t.name); {
-	case op.repeats(stored) && !stored.over(d.now):
+	case op.repeats(stored) && !stored.pastLimit(d.now):
 		t = stored
 	case exists && op.adopts():
-		return logInAgain("the legacy token was adopted before, for another audience or by a session that has ended")
+		return logInAgain("the legacy token was already adopted, either for another audience or by a session that has ended")
 	case exists:
 		d.revokeFor(old, audit.Replaced)
 		r.Ended++

@@ -348,7 +348,7 @@ func (d *draft) auditMasterKey(kind audit.Kind, id uint32) {
 // checkMasterKeyCount refuses another former or retired master key if there are too many.
 func (h *head) checkMasterKeyCount() *Refusal {
 	if len(h.masterKeys) >= maxMasterKeys {
-		return invalid("masterKey", "is one too many: the cluster has used %d master keys before", maxMasterKeys)
+		return invalid("masterKey", "cannot be added: the cluster has reached its limit of %d former master keys", maxMasterKeys)
 	}
 	return nil
 }
@@ -378,17 +378,17 @@ func (h *head) checkMasterKeys() error {
 	}
 	for i, k := range h.masterKeys {
 		if k.id == 0 || k.id == h.PrimaryMasterKey() || h.usedMasterKey(k.id) != i {
-			return fmt.Errorf("master key %d has no id, or one that another has", i+1)
+			return fmt.Errorf("master key %d has a missing or duplicate id", i+1)
 		}
 	}
 	return nil
 }
 
-// tally has the number of keys by the master key that encrypts them.
-type tally map[uint32]int
+// keysByMasterKey counts the keys that each master key encrypts.
+type keysByMasterKey map[uint32]int
 
 // add adds n for each key of s.
-func (t tally) add(s *Session, n int) {
+func (t keysByMasterKey) add(s *Session, n int) {
 	t[SealedBy(s.Active.Sealed)] += n
 	if s.Old != nil {
 		t[SealedBy(s.Old.Sealed)] += n

@@ -42,7 +42,7 @@ func (op EndOverdue) apply(d *draft, r *Result) *Refusal {
 		d.closeAdoption()
 	}
 	for _, name := range op.Sessions {
-		if t := refreshable(d.details, nameOf(name.User, name.Session)); t != nil && t.over(before) {
+		if t := refreshable(d.details, nameOf(name.User, name.Session)); t != nil && t.pastLimit(before) {
 			s, _ := d.session(name.User, name.Session)
 			d.end(s, t.limitReason())
 			r.Ended++
@@ -51,8 +51,8 @@ func (op EndOverdue) apply(d *draft, r *Result) *Refusal {
 	return nil
 }
 
-// over reports whether the session has reached a limit at now, in milliseconds.
-func (s *RefreshState) over(now int64) bool { return s.Until()*1000 <= now }
+// pastLimit reports whether the session has reached a limit at now, in milliseconds.
+func (s *RefreshState) pastLimit(now int64) bool { return s.Until()*1000 <= now }
 
 // limitReason names the limit that comes first.
 func (s *RefreshState) limitReason() audit.Reason {

@@ -23,7 +23,7 @@ func appendPrefix(b []byte, due int64, name string) []byte {
 }
 
 func prefixName(s string) string {
-	return s[nameOffset:][:binary.LittleEndian.Uint16(shared(s[8:nameOffset]))]
+	return s[nameOffset:][:binary.LittleEndian.Uint16(sharedBytes(s[8:nameOffset]))]
 }
 
 // The queues in which sessions wait.
@@ -33,15 +33,15 @@ const (
 )
 
 func prefixRank(s string) cowtree.Rank {
-	due := int64(binary.LittleEndian.Uint64(shared(s)))
-	if due >= idle && due != never {
-		return cowtree.Rank{Queue: idleQueue, At: due - idle}
+	due := int64(binary.LittleEndian.Uint64(sharedBytes(s)))
+	if due >= idleOffset && due != never {
+		return cowtree.Rank{Queue: idleQueue, At: due - idleOffset}
 	}
 	return cowtree.Rank{Queue: timedQueue, At: due}
 }
 
-// shared returns the bytes of s without a copy. Like all that a View returns, they must not be changed.
-func shared(s string) []byte {
+// sharedBytes returns the bytes of s without a copy. Like all that a View returns, they must not be changed.
+func sharedBytes(s string) []byte {
 	return unsafe.Slice(unsafe.StringData(s), len(s)) //nolint:gosec // a verification would otherwise copy its key
 }
 
@@ -77,7 +77,7 @@ func sparse(b []byte, numbers ...int64) []byte {
 func (s *Session) pack() record {
 	due := s.dueAt()
 	b := appendPrefix(make([]byte, 0, 512), due, s.name)
-	due &^= idle
+	due &^= idleOffset
 	b = binary.AppendVarint(b, due-s.Started)
 	b = s.Active.appendTo(b, s.Started, due, s.Renewed-s.Started, s.LastExpiry-s.Active.Latest*1000)
 	if s.Old != nil {
@@ -120,7 +120,7 @@ func (r record) key(id KeyID) (k Key, ok bool) {
 
 func (r record) cursor() cursor {
 	c := cursor{record: r, at: nameOffset + len(r.name())}
-	c.due = int64(binary.LittleEndian.Uint64(shared(string(r)))) &^ idle
+	c.due = int64(binary.LittleEndian.Uint64(sharedBytes(string(r)))) &^ idleOffset
 	c.started = c.due - c.varint()
 	return c
 }
@@ -149,7 +149,7 @@ func (c *cursor) varint() int64 {
 
 func (c *cursor) bytes(n int) []byte {
 	c.at += n
-	return shared(string(c.record[c.at-n : c.at]))
+	return sharedBytes(string(c.record[c.at-n : c.at]))
 }
 
 // key reads what appendTo wrote.

@@ -45,7 +45,7 @@ func TestNoFlippedBitGetsIntoASnapshot(t *testing.T) {
 	}
 	session, _ := v.sessions.Get(name)
 	detail, _ := v.details.Get(name)
-	for what, memory := range map[string][]byte{"session": shared(string(session)), "detail": shared(string(detail))} {
+	for what, memory := range map[string][]byte{"session": sharedBytes(string(session)), "detail": sharedBytes(string(detail))} {
 		if len(memory) == 0 {
 			t.Fatalf("there is no %s", what)
 		}

@@ -8,7 +8,8 @@ import (
 	"github.com/keyquorum/keyquorum/internal/audit"
 )
 
-// QuietAfter is the time after an offer by which all responses have arrived, so that a browser has one refresh token.
+// QuietAfter is how long after an offer all responses are assumed to have arrived. From then on, a browser has only one
+// refresh token.
 const QuietAfter = 5 * time.Minute
 
 // RefreshState is the state of a session that can refresh. docs/reference/refresh-tokens.md explains its terms.
@@ -108,9 +109,9 @@ func (op Refresh) apply(d *draft, r *Result) *Refusal {
 	switch {
 	case t == nil || t.Secret != op.Secret:
 		return logInAgain("the session has ended")
-	case t.over(d.now) && t.limitReason() == audit.Idle:
+	case t.pastLimit(d.now) && t.limitReason() == audit.Idle:
 		return logInAgain("the session was idle for too long")
-	case t.over(d.now):
+	case t.pastLimit(d.now):
 		return logInAgain("the session has reached its maximum age")
 	}
 	s, _ := d.session(op.User, op.Session)
@@ -147,7 +148,7 @@ func (s *RefreshState) show(number uint64, now int64) *Grant {
 	return &Grant{Reused: true, Binds: true}
 }
 
-// offer never gives a number twice: two holders of one number could follow each other for ever.
+// offer never gives out a number twice. If a thief and the owner got the same number, neither would ever present a spent token.
 func (s *RefreshState) offer(now int64) *Grant {
 	s.LastOffer++
 	s.Offered = now
@@ -164,7 +165,7 @@ func (d *draft) grant(t *detail, c *Candidate, tokenID string, r *Result) {
 		old = stored.unpack()
 	}
 	if old != nil && !old.live(d.now) {
-		d.sleep(old, audit.Expiry)
+		d.makeDormant(old, audit.Expiry)
 		old = nil
 	}
 	var s Session
@@ -181,12 +182,12 @@ func (d *draft) grant(t *detail, c *Candidate, tokenID string, r *Result) {
 	d.issue(old, &s, min(d.expiry(ttl), t.Until()), tokenID, r)
 }
 
-// sleep deletes the keys of a session that can refresh, which is dormant afterwards.
-func (d *draft) sleep(s *Session, why audit.Reason) {
+// makeDormant deletes the keys of a session that can refresh, which is dormant afterwards.
+func (d *draft) makeDormant(s *Session, why audit.Reason) {
 	d.dropKeys(s)
 	d.endEarly(s, nil)
 	for _, k := range s.signingKeys() {
-		d.deleted(s, k, why)
+		d.auditDeleted(s, k, why)
 	}
 }
 

@@ -255,7 +255,7 @@ func (v *View) checkRefreshState(s *RefreshState) error {
 	switch {
 	case s.Current >= s.FirstOffer || s.FirstOffer > s.LastOffer:
 		return errors.New("its offers do not follow its current number")
-	case s.Started > s.Renewed || s.over(s.Started):
+	case s.Started > s.Renewed || s.pastLimit(s.Started):
 		return errors.New("it was renewed, or ends, before its start")
 	}
 	return v.checkKey(&Key{ID: s.LastingID(), Sealed: s.Sealed}, &Session{})

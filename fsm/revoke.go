@@ -31,7 +31,7 @@ func (op Revoke) apply(d *draft, r *Result) *Refusal {
 	var ended []*Session
 	if op.All() {
 		ended = d.sessionsOf(op.User)
-	} else if s, ok := d.session(op.User, op.Session); ok && (op.Key.IsZero() || d.holds(s, op.Key)) {
+	} else if s, ok := d.session(op.User, op.Session); ok && (op.Key.IsZero() || d.hasKeyOrSecret(s, op.Key)) {
 		ended = []*Session{s}
 	}
 	if op.Unnamed && len(ended) == 1 {
@@ -48,8 +48,8 @@ func (op Revoke) apply(d *draft, r *Result) *Refusal {
 	return nil
 }
 
-// holds reports whether the id is that of a key of the session, or of its secret.
-func (d *draft) holds(s *Session, id KeyID) bool {
+// hasKeyOrSecret reports whether the id is that of a key of the session, or of its secret.
+func (d *draft) hasKeyOrSecret(s *Session, id KeyID) bool {
 	t := refreshable(d.details, s.name)
 	return s.Key(id) != nil || t != nil && t.Secret == id
 }
@@ -80,7 +80,7 @@ func (op RevokeOthers) apply(d *draft, r *Result) *Refusal {
 // revokeOne revokes a session, with an audit record of its own.
 func (d *draft) revokeOne(s *Session) {
 	d.revoked(s)
-	record := about(s, &s.Active, "")
+	record := keyRecord(s, &s.Active, "")
 	record.Kind, record.Keys = audit.Revoked, d.drop(s)
 	d.audit(record)
 }
@@ -98,7 +98,7 @@ func (RevokeEverybody) apply(d *draft, r *Result) *Refusal {
 	d.audit(audit.Record{Kind: audit.EverybodyRevoked, Keys: uint64(d.keys)})
 	d.revision++
 	d.endAll()
-	d.keys, d.sealed, d.sum.total = 0, tally{}, 0
+	d.keys, d.sealed, d.sum.total = 0, keysByMasterKey{}, 0
 	d.sessions, d.details = cowtree.New(byName).Edit(), cowtree.New(byPackedName).Edit()
 	d.dormant, d.detailBytes = 0, 0
 	d.closeAdoption()

@@ -49,18 +49,18 @@ func (op Rotate) apply(d *draft, r *Result) *Refusal {
 func (d *draft) rotated(s *Session, c Candidate, why audit.Reason) Session {
 	next := *s
 	next.Active = d.newKey(c)
-	record := about(s, &next.Active, why)
+	record := keyRecord(s, &next.Active, why)
 	record.Kind, record.PreviousKeyID = audit.KeyRotated, s.Active.ID.String()
 	d.audit(record)
 	if s.Old != nil && !s.Old.live(d.now) {
 		next.Old = nil
-		d.deleted(s, s.Old, audit.Expiry)
+		d.auditDeleted(s, s.Old, audit.Expiry)
 	}
 	if d.settings.Mode == Overlap && s.Active.live(d.now) {
 		old := s.Active
 		next.Old = &old
 	} else {
-		d.deleted(s, &s.Active, why)
+		d.auditDeleted(s, &s.Active, why)
 	}
 	d.lowerLastExpiry(&next)
 	return next

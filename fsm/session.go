@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Session is a log-in of a user, with a key of its own. Each user can have one session without an id, the unnamed one. A Session
+// Session is one login of a user, with its own key. Each user can have one session without an id, the unnamed one. A Session
 // is built on demand, and shares its sealed keys with the View.
 type Session struct {
 	// name is the user, and for a named session also a NUL and the session's id. This takes less memory than two strings, and
@@ -124,7 +124,7 @@ func (s *Session) fields(c *codec) {
 	number(c, 7, "last_expiry_ms", &s.LastExpiry, math.MaxInt64)
 }
 
-// MaxSessions is the highest number of sessions of a user. If there would be more, the one that was not renewed for longest ends.
+// MaxSessions is the highest number of sessions of a user. If there would be more, the least recently renewed one ends.
 const MaxSessions = 1000
 
 // session returns a session to change.

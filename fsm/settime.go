@@ -13,7 +13,7 @@ import (
 // MaxAhead is how far the log's time may be ahead of an entry's. Beyond that, the entry counts as one without a time.
 const MaxAhead = 2 * time.Second
 
-// SetTime sets the log's time back. It is refused unless the log's time is still From, and while EndAhead has not ended what came of
+// SetTime sets the log's time back. It is refused if the log's time is no longer From, or if EndAhead has not yet finished
 // an earlier SetTime.
 //
 // Tokens that were issued after To, by the log's time, are dated ahead. No token is issued until EndAhead has ended them all. API
@@ -34,7 +34,7 @@ func (op *SetTime) fields(c *codec) {
 
 func (op SetTime) apply(d *draft, _ *Result) *Refusal {
 	if d.now != op.From.UnixMilli() || d.endAfter != 0 {
-		return &Refusal{Code: CodeTimeMoved, Message: "the log's time has changed meanwhile, or is being set already"}
+		return &Refusal{Code: CodeTimeMoved, Message: "the log's time has changed in the meantime, or is already being set back"}
 	}
 	d.now = op.To.UnixMilli()
 	d.endAfter = d.now
@@ -85,7 +85,7 @@ func (s *SessionName) fields(c *codec) {
 	c.text(2, "session", &s.Session)
 }
 
-// apply looks again at each session. None can have been renewed since, as no token is issued, but they can have ended.
+// apply checks each session again. It may have ended since the proposal, but it cannot have been renewed: no token is issued now.
 func (op EndAhead) apply(d *draft, r *Result) *Refusal {
 	for _, name := range op.Sessions {
 		if s, ok := d.session(name.User, name.Session); ok && d.endAfter != 0 && s.Renewed > d.endAfter {
@@ -105,7 +105,7 @@ func (op EndAhead) apply(d *draft, r *Result) *Refusal {
 
 // setBack dates the last refresh of a session to the time that was set, and also its login if that is later.
 func (d *draft) setBack(s *Session, t *detail) {
-	d.sleep(s, audit.DatedAhead)
+	d.makeDormant(s, audit.DatedAhead)
 	if t.Started > d.endAfter {
 		t.Expires -= t.Started/1000 - d.endAfter/1000
 		t.Started = d.endAfter

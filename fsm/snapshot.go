@@ -58,8 +58,8 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 	return nil
 }
 
-// intact reports whether unpack returns. It panics if a length in memory is damaged.
-func intact(unpack func()) (ok bool) {
+// unpacks reports whether unpack returns without a panic, which a damaged length in memory would cause.
+func unpacks(unpack func()) (ok bool) {
 	defer func() { ok = recover() == nil }()
 	unpack()
 	return true
@@ -79,7 +79,7 @@ func (v *View) write(w *recordWriter) error {
 	var sum sessionSum
 	s := new(Session)
 	for r := range v.sessions.All() {
-		if *s = (Session{}); !intact(func() { r.unpackTo(s) }) {
+		if *s = (Session{}); !unpacks(func() { r.unpackTo(s) }) {
 			return errDamaged
 		}
 		sum.add(s)
@@ -103,7 +103,7 @@ func (v *View) write(w *recordWriter) error {
 func (v *View) writeDetailsAndMarks(w *recordWriter) error {
 	for p := range v.details.All() {
 		var t *detail
-		if !intact(func() { t = p.unpack() }) || !p.endsName() {
+		if !unpacks(func() { t = p.unpack() }) || !p.endsName() {
 			return errDamaged
 		}
 		if err := w.message(t); err != nil {

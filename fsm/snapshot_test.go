@@ -44,7 +44,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 				t.Fatalf("a snapshot with byte %d changed by %#x is accepted", i, flip)
 			}
 		}
-		if _, err := ReadSnapshot(bytes.NewReader(good[:i])); !errors.Is(err, errCutOff) {
+		if _, err := ReadSnapshot(bytes.NewReader(good[:i])); !errors.Is(err, errTruncated) {
 			t.Fatalf("cut off after %d bytes: %v", i, err)
 		}
 	}

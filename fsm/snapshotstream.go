@@ -79,7 +79,7 @@ type recordReader struct {
 	format uint32
 }
 
-var errCutOff = errors.New("it is truncated")
+var errTruncated = errors.New("it is truncated")
 
 func newRecordReader(r io.Reader) (*recordReader, error) {
 	rr := &recordReader{r: bufio.NewReaderSize(r, 1<<16), sum: sha256.New()}
@@ -105,16 +105,16 @@ func (r *recordReader) read(n int) ([]byte, error) {
 		from := len(r.buf)
 		r.buf = append(r.buf, make([]byte, min(step, n-from))...)
 		if _, err := io.ReadFull(r.r, r.buf[from:]); err != nil {
-			return nil, cutOff(err)
+			return nil, asTruncated(err)
 		}
 	}
 	r.sum.Write(r.buf)
 	return r.buf, nil
 }
 
-func cutOff(err error) error {
+func asTruncated(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return errCutOff
+		return errTruncated
 	}
 	return err
 }
@@ -145,7 +145,7 @@ func (r *recordReader) length() (int, error) {
 	var raw [binary.MaxVarintLen64]byte
 	n, err := binary.ReadUvarint(r.r)
 	if err != nil {
-		return 0, cutOff(err)
+		return 0, asTruncated(err)
 	}
 	if n > maxRecord {
 		return 0, fmt.Errorf("it has a record of %d bytes, which is too long", n)
@@ -161,7 +161,7 @@ func (r *recordReader) finish() error {
 	case err != nil:
 		return err
 	case n != 0:
-		return errors.New("it has more records than it says")
+		return errors.New("it has more records than its header says")
 	}
 	want := r.sum.Sum(nil)
 	got, err := r.read(len(want))

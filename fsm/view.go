@@ -28,7 +28,7 @@ type View struct {
 type totals struct {
 	keys, dormant, detailBytes int
 	// sealed counts the keys by the master key that encrypts them.
-	sealed tally
+	sealed keysByMasterKey
 	// markSum is the sum of the hashes of the marked users.
 	markSum uint64
 }
@@ -62,7 +62,7 @@ type head struct {
 
 func emptyView() *View {
 	return &View{
-		totals: totals{sealed: tally{}}, sessions: cowtree.New(byName),
+		totals: totals{sealed: keysByMasterKey{}}, sessions: cowtree.New(byName),
 		details: cowtree.New(byPackedName), marks: cowtree.New(byUser),
 	}
 }

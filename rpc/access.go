@@ -98,7 +98,7 @@ func (a access) authorize(r *http.Request, roles []identity.Role) (*caller, *con
 	if err == nil {
 		return who, nil
 	}
-	if kind := kindOf(r, err); kind != "" {
+	if kind := refusalKind(r, err); kind != "" {
 		a.refused.Note(kind, r.RemoteAddr, err.Error())
 	}
 	return who, wireError(err)
@@ -121,8 +121,8 @@ func (a access) check(r *http.Request, roles []identity.Role) (*caller, error) {
 	return who, nil
 }
 
-// kindOf returns why a caller was refused; empty if this node could not tell who it is.
-func kindOf(r *http.Request, err error) refusal.Kind {
+// refusalKind returns why a caller was refused; empty if this node could not tell who it is.
+func refusalKind(r *http.Request, err error) refusal.Kind {
 	switch {
 	case errors.Is(err, errHost):
 		return refusal.Host
@@ -141,15 +141,15 @@ func kindOf(r *http.Request, err error) refusal.Kind {
 // identify returns the holder of the request's API token, or if it has none, the holder of the connection's certificate.
 func (a access) identify(r *http.Request) (*caller, error) {
 	if header := r.Header["Authorization"]; len(header) > 0 {
-		return a.ofHeader(r.Context(), header)
+		return a.callerByToken(r.Context(), header)
 	}
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
 		return nil, fmt.Errorf("%w: use a client certificate, or an API token (Authorization: Bearer …)", fault.ErrUnauthenticated)
 	}
-	return ofCertificate(r.Context(), r.TLS)
+	return callerByCertificate(r.Context(), r.TLS)
 }
 
-func (a access) ofHeader(ctx context.Context, header []string) (*caller, error) {
+func (a access) callerByToken(ctx context.Context, header []string) (*caller, error) {
 	scheme, token, _ := strings.Cut(header[0], " ")
 	if len(header) > 1 || !strings.EqualFold(scheme, "Bearer") {
 		return nil, fmt.Errorf("%w: Authorization: must be \"Bearer\" and one API token", fault.ErrUnauthenticated)
@@ -174,8 +174,8 @@ func withConnCaller(ctx context.Context, _ net.Conn) context.Context {
 // connection in an orderly way, so a caller that has a new certificate by then is never refused.
 const gracePeriod = time.Minute
 
-// ofCertificate returns the holder of a connection's certificate, which was verified when the connection was made.
-func ofCertificate(ctx context.Context, state *tls.ConnectionState) (*caller, error) {
+// callerByCertificate returns the holder of a connection's certificate, which was verified when the connection was made.
+func callerByCertificate(ctx context.Context, state *tls.ConnectionState) (*caller, error) {
 	cache, ok := ctx.Value(connCaller{}).(*atomic.Pointer[caller])
 	if !ok {
 		cache = new(atomic.Pointer[caller])

@@ -462,7 +462,7 @@ func TestACallerHasAShare(t *testing.T) {
 		<-inside
 	}
 	code, body := s.post(t, greedy, status, "")
-	if code != http.StatusTooManyRequests || !strings.Contains(body, "cert:greedy has 3 read requests") || !strings.Contains(body, "RetryAt") {
+	if code != http.StatusTooManyRequests || !strings.Contains(body, "cert:greedy already has 3 read requests") || !strings.Contains(body, "RetryAt") {
 		t.Errorf("the fourth request of one caller: %d, %s", code, body)
 	}
 	calls.Go(func() error {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-// Headers of the answers to Verify and VerifyBatch, for those who look for a fault.
+// Headers of the answers to Verify and VerifyBatch, for troubleshooting.
 const (
 	// NodeHeader has the name of the node that answered.
 	NodeHeader = "Keyquorum-Node"

@@ -20,15 +20,15 @@ import (
 type callers struct {
 	// rate is requests per second; zero for no limit.
 	rate int
-	// most is requests at a time, of each class; zero for three quarters of the class's limit. Follows and streams
-	// always have that: most of them only wait, and a revocation waits for a caller that cannot ask.
+	// most limits the concurrent requests in each class; zero means three quarters of the class's limit. It does not apply
+	// to Follow and streams: they mostly wait, and refusing a Follow would make revocations wait for that caller's lease.
 	most int64
 
 	mu    sync.Mutex
 	known map[string]*usage // by actor
 }
 
-// maxUsages is how many callers are remembered. Beyond it, those that use nothing now are forgotten.
+// maxUsages is how many callers are remembered. Beyond it, idle callers are forgotten.
 const maxUsages = 4096
 
 // usage is what one caller uses.
@@ -44,7 +44,7 @@ func (u *usage) idle() bool {
 // acquire counts a request of a caller, or returns an error if the caller has reached a limit. After a nil error, release must
 // follow.
 func (c *callers) acquire(who *caller, in *limit) *connect.Error {
-	if !limited(who) {
+	if !hasOwnLimits(who) {
 		return nil
 	}
 	c.mu.Lock()
@@ -54,7 +54,7 @@ func (c *callers) acquire(who *caller, in *limit) *connect.Error {
 		turn := u.rate.Reserve()
 		if wait := turn.Delay(); wait > 0 {
 			turn.Cancel()
-			return overShare(fmt.Sprintf("%s sends more than %d requests per second", who.actor, c.rate), wait)
+			return callerOverLimit(fmt.Sprintf("%s sends more than %d requests per second", who.actor, c.rate), wait)
 		}
 	}
 	most := in.most - in.most/4
@@ -62,24 +62,24 @@ func (c *callers) acquire(who *caller, in *limit) *connect.Error {
 		most = cmp.Or(c.most, most)
 	}
 	if u.requests[in.class] >= most {
-		return overShare(fmt.Sprintf("%s has %d %s requests here already", who.actor, most, in.name), shareWait)
+		return callerOverLimit(fmt.Sprintf("%s already has %d %s requests in progress at this node", who.actor, most, in.name), callerWait)
 	}
 	u.requests[in.class]++
 	return nil
 }
 
-// shareWait is how long a caller with too many requests at a time should wait before it asks again.
-const shareWait = 100 * time.Millisecond
+// callerWait is how long a caller with too many requests at a time should wait before it asks again.
+const callerWait = 100 * time.Millisecond
 
 func (c *callers) release(who *caller, in *limit) {
-	if limited(who) {
+	if hasOwnLimits(who) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.known[who.actor].requests[in.class]--
 	}
 }
 
-func limited(who *caller) bool { return who.known() && !who.may(nodesOnly) }
+func hasOwnLimits(who *caller) bool { return who.known() && !who.may(nodesOnly) }
 
 // usageOf returns the usage of a caller. The caller of usageOf holds mu.
 func (c *callers) usageOf(actor string) *usage {
@@ -94,8 +94,8 @@ func (c *callers) usageOf(actor string) *usage {
 	return u
 }
 
-// overShare returns the error for a caller that has reached a limit of its own, with the time to ask again.
-func overShare(why string, wait time.Duration) *connect.Error {
+// callerOverLimit returns the error for a caller that has reached a limit of its own, with the time to ask again.
+func callerOverLimit(why string, wait time.Duration) *connect.Error {
 	err := connect.NewError(connect.CodeResourceExhausted, fmt.Errorf("%s: ask again later", why))
 	addDetail(err, &v1.RetryAt{Time: timestamppb.New(time.Now().Add(wait))})
 	return err

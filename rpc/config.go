@@ -26,8 +26,8 @@ type Config struct {
 	// quotes the token. If Bearer is nil, there is no access control: everybody may do everything. Otherwise callers need a client
 	// certificate that the server has verified, or an API token, and may do what their roles allow.
 	Bearer func(ctx context.Context, token string) (Bearer, error)
-	// MayBeMember reports whether a node with this name and id may be a member, as far as this node knows. Any may if there is no
-	// cluster yet. Required with Bearer.
+	// MayBeMember reports whether a node with this name and id may be a member, as far as this node knows. Before the founding,
+	// every node may. Required with Bearer.
 	MayBeMember func(name, id string) bool
 	// Logger gets a line for each request: at WARN or ERROR if the node failed, or else at DEBUG. No line has a token or claims.
 	// slog.Default() if nil.
@@ -40,7 +40,7 @@ type Config struct {
 	// Hosts are this node's names, as HOST or HOST:PORT. A request without TLS must be for one of them, for localhost, or for an IP
 	// address. Only /livez and /readyz are answered under any name.
 	Hosts []string
-	// Refused counts and logs callers that are refused; nil for not.
+	// Refused counts and logs callers that are refused. It may be nil.
 	Refused *refusal.Log
 	// OmitProbes leaves /livez, /readyz and /metrics out of NewHandler, for a ProbeHandler at another address.
 	OmitProbes bool

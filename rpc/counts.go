@@ -67,7 +67,7 @@ func (c counts) checkField(
 		if isWellKnown(fd) {
 			most = maxClaimEntries
 		}
-		if c[fd.FullName()] += cmp.Or(packed(fd.Kind(), content), 1); c[fd.FullName()] > most {
+		if c[fd.FullName()] += cmp.Or(packedCount(fd.Kind(), content), 1); c[fd.FullName()] > most {
 			return &fault.InvalidError{Reason: fmt.Sprintf("has more than %d entries: send fewer", most)}
 		}
 	}
@@ -82,8 +82,8 @@ func isWellKnown(fd protoreflect.FieldDescriptor) bool {
 	return fd.ParentFile().Package() == "google.protobuf"
 }
 
-// packed returns the number of values in a packed list; 0 for kinds that cannot be packed.
-func packed(kind protoreflect.Kind, content []byte) (n int) {
+// packedCount returns the number of values in a packed list; 0 for kinds that cannot be packed.
+func packedCount(kind protoreflect.Kind, content []byte) (n int) {
 	switch kind {
 	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind:
 		return 0

@@ -28,7 +28,7 @@ const (
 )
 
 // edge is the first handler of a request. It gives the request an id, authorizes the caller, applies the limits, and reads the
-// body. It also answers what connect would answer without the id.
+// body. It also refuses malformed requests itself, because connect's answers to them would lack the id.
 type edge struct {
 	next    http.Handler
 	log     *slog.Logger
@@ -40,7 +40,7 @@ type edge struct {
 	aliases aliases
 	// forwarded has the routes of writes that other nodes forward.
 	forwarded map[rpcspec.Class]route
-	// unknown is for requests of no procedure, whoever sends them.
+	// unknown limits the requests for unknown paths, and refusals the refusals that are being sent.
 	unknown  *limit
 	refusals *limit
 }
@@ -226,7 +226,7 @@ func flush(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).Flush() // it fails if the caller has gone
 }
 
-// refuseForLimit answers a request that is beyond a limit. Callers of no known procedure are cut off.
+// refuseForLimit answers a request that is beyond a limit. If its path is unknown, it is aborted without an answer.
 func (e *edge) refuseForLimit(w http.ResponseWriter, r *http.Request, c *call, known bool) {
 	if !known {
 		e.logFull(r.Context(), c.limit)

@@ -21,7 +21,7 @@ var (
 	errCanceled = errors.New("the caller canceled the request")
 )
 
-// failures maps the errors of a node to codes. The first row with an error that is wrapped counts.
+// failures maps the errors of a node to codes. The first row that matches with errors.Is applies.
 var failures = []struct {
 	errors []error
 	code   connect.Code
@@ -30,7 +30,7 @@ var failures = []struct {
 	// detail goes with the error, if there is one.
 	detail proto.Message
 }{
-	// First, so that no caller takes such a write for undone.
+	// This comes first, so that no caller concludes that such a write was not made.
 	{errors: []error{fault.ErrOutcomeUnknown}, code: connect.CodeUnknown, detail: &v1.OutcomeUnknown{}},
 	{errors: []error{fault.ErrAhead}, code: connect.CodeUnavailable, detail: &v1.Unavailable{Reason: v1.Unavailable_TOKEN_AHEAD}},
 	{errors: []error{fault.ErrCutOff, fault.ErrStale}, code: connect.CodeUnavailable, detail: &v1.Unavailable{Reason: v1.Unavailable_CUT_OFF}},
@@ -84,11 +84,11 @@ var refusals = map[fsm.Code]connect.Code{
 	fsm.CodeFormat:           connect.CodeFailedPrecondition,
 }
 
-// wireError returns what a caller is told of an error, which must not be nil.
+// wireError returns the error that is sent to the caller for err, which must not be nil.
 func wireError(err error) *connect.Error {
 	for _, f := range failures {
 		if slices.ContainsFunc(f.errors, func(e error) bool { return errors.Is(err, e) }) {
-			out := ofField(f.code, f.field, err.Error())
+			out := fieldError(f.code, f.field, err.Error())
 			if f.detail != nil {
 				addDetail(out, f.detail)
 			}
@@ -96,13 +96,13 @@ func wireError(err error) *connect.Error {
 		}
 	}
 	if refusal, ok := errors.AsType[*fsm.Refusal](err); ok {
-		return ofRefusal(refusal)
+		return refusalError(refusal)
 	}
 	if invalid, ok := errors.AsType[*fault.InvalidError](err); ok {
-		return ofField(connect.CodeInvalidArgument, invalid.Field, invalid.Reason)
+		return fieldError(connect.CodeInvalidArgument, invalid.Field, invalid.Reason)
 	}
 	if wire, ok := errors.AsType[*connect.Error](err); ok && wire != nil {
-		return ofPeer(wire)
+		return peerError(wire)
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -113,12 +113,12 @@ func wireError(err error) *connect.Error {
 	return connect.NewError(connect.CodeInternal, errInternal)
 }
 
-func ofRefusal(r *fsm.Refusal) *connect.Error {
+func refusalError(r *fsm.Refusal) *connect.Error {
 	code, ok := refusals[r.Code]
 	if !ok {
 		return connect.NewError(connect.CodeInternal, errInternal)
 	}
-	out := ofField(code, r.Field, r.Message)
+	out := fieldError(code, r.Field, r.Message)
 	if !r.RetryAt.IsZero() {
 		addDetail(out, &v1.RetryAt{Time: timestamppb.New(r.RetryAt)})
 	}
@@ -128,8 +128,8 @@ func ofRefusal(r *fsm.Refusal) *connect.Error {
 // maxField is the longest path to a field in an error, in bytes. Names of claims can be long.
 const maxField = 200
 
-// ofField makes an error whose message starts with the field, if there is one.
-func ofField(code connect.Code, field, reason string) *connect.Error {
+// fieldError makes an error whose message starts with the field, if there is one.
+func fieldError(code connect.Code, field, reason string) *connect.Error {
 	if field == "" {
 		return connect.NewError(code, errors.New(reason))
 	}
@@ -141,8 +141,8 @@ func ofField(code connect.Code, field, reason string) *connect.Error {
 	return out
 }
 
-// ofPeer returns the error of another node without its headers and request id.
-func ofPeer(wire *connect.Error) *connect.Error {
+// peerError returns the error of another node without its headers and request id.
+func peerError(wire *connect.Error) *connect.Error {
 	out := connect.NewError(wire.Code(), errors.New(wire.Message()))
 	info := string((&v1.RequestInfo{}).ProtoReflect().Descriptor().FullName())
 	for _, d := range wire.Details() {

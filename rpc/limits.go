@@ -13,7 +13,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/rpcspec"
 )
 
-// Limits are the most requests at a time of each class. A request counts until its answer is sent, so answers that nobody reads are
+// Limits are the maximum numbers of concurrent requests in each class. A request counts until its answer is sent, so answers that nobody reads are
 // limited as well. Zero means the default, which is given for each field.
 type Limits struct {
 	// Reads are Verify, VerifyBatch of up to 64 KiB, Status, Members, GetSettings and AuditService's Head; 2048.
@@ -26,10 +26,10 @@ type Limits struct {
 	Bulk int
 	// Workers is how many of Bulk are worked on at a time, while the others wait; 8. They need the most memory.
 	Workers int
-	// Follows are those of callers that keep verdicts, most of which wait for news; 16384.
+	// Follows are the long polls of callers that cache verdicts; 16384.
 	Follows int
-	// Streams are the open streams of CallService, whose calls count in their own classes; 1024. Callers that get none
-	// send requests, so a refusal is no overload.
+	// Streams are the open streams of CallService, whose calls count in their own classes; 1024. A caller whose stream is
+	// refused sends ordinary requests, so that does not count as overload.
 	Streams int
 	// Forwards are writes that other nodes forward; 1024. Revocations have a separate limit of the same size.
 	Forwards int
@@ -127,7 +127,7 @@ func (w workers) acquire(ctx context.Context) error {
 	case w <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("none was free within %s", workerTimeout)
+		return fmt.Errorf("no worker became free within %s", workerTimeout)
 	}
 }
 

@@ -57,9 +57,9 @@ func (g *guard) report(ctx context.Context, o outcome) {
 	g.log.LogAttrs(ctx, o.level, "request", attrs...)
 }
 
-// levelOf returns the level to log an error at. Failures of the node are warnings or errors. Mistakes of callers are not, nor is a
-// node that cannot answer a peer now: the peer asks another. Only from WARN on does the log have the error's text, because texts
-// about a caller's mistakes can have parts of the request.
+// levelOf returns the level to log an error at. Failures of the node are warnings or errors. Mistakes of callers are logged at
+// DEBUG. So are failures to answer a peer, which then asks another node. The error's text is logged only at WARN and above,
+// because a text about a caller's mistake can quote the request.
 func levelOf(code connect.Code, peer bool) slog.Level {
 	switch code {
 	case connect.CodeInternal, connect.CodeDataLoss:
@@ -72,7 +72,7 @@ func levelOf(code connect.Code, peer bool) slog.Level {
 	return slog.LevelDebug
 }
 
-// topField returns the request's own field that is at fault, without the rest of the path, which can have parts of the request.
+// topField returns the top-level field that is at fault. It leaves out the rest of the path, which can quote the request.
 func topField(err error) string {
 	var path string
 	if invalid, ok := errors.AsType[*fault.InvalidError](err); ok {

@@ -36,7 +36,7 @@ func isNode(ctx context.Context, name string) error {
 	if !who.known() || who.name == name {
 		return nil
 	}
-	return fmt.Errorf("%w: a node may only send its own name, and the certificate is for %q", fault.ErrPermissionDenied, who.name)
+	return fmt.Errorf("%w: a node may only use the name in its certificate, which is %q", fault.ErrPermissionDenied, who.name)
 }
 
 // isMember returns an error if the caller is not the member with this id, as after its removal. The certificate has only the

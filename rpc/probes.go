@@ -51,7 +51,7 @@ func newProbes(cfg Config, who access) *probes {
 	return &probes{
 		cfg: cfg, access: who, texts: newLimit("probe", maxRefusals), scrapes: newLimit("metrics", maxScrapes),
 		health: newHealth(cfg),
-		// It buffers the answer, so that a caller that does not read it keeps no other from gathering.
+		// It buffers the answer, so that a caller that does not read cannot block other scrapes.
 		metrics: http.TimeoutHandler(gathered, scrapeTimeout, "gathering the metrics took too long"),
 	}
 }

@@ -18,11 +18,11 @@ import (
 var (
 	errContentType = errors.New(
 		"Content-Type: send application/json, application/proto or application/grpc (curl: -H 'Content-Type: application/json')")
-	errCharset  = errors.New(`Content-Type: unsupported charset: send UTF-8, as "application/json; charset=utf-8"`)
-	errVersion  = errors.New(`Connect-Protocol-Version: must be "1", or left out`)
-	errEnvelope = errors.New("the body is not one uncompressed message with its length before it")
-	errLate     = errors.New("the body did not arrive in time")
-	errCutShort = errors.New("the body ended too early")
+	errCharset       = errors.New(`Content-Type: unsupported charset: send UTF-8, as "application/json; charset=utf-8"`)
+	errVersion       = errors.New(`Connect-Protocol-Version: must be "1", or left out`)
+	errEnvelope      = errors.New("a gRPC body must be exactly one uncompressed message, prefixed with its length")
+	errBodyTimeout   = errors.New("the body did not arrive in time")
+	errBodyTruncated = errors.New("the body ended too early")
 )
 
 // receive reads the whole body of a request, up to maxBody bytes. It refuses what connect would refuse before it calls an
@@ -44,9 +44,9 @@ func receive(r *http.Request, maxBody int64) *connect.Error {
 	case int64(body.Len()) > limit:
 		return tooLarge(maxBody)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return connect.NewError(connect.CodeDeadlineExceeded, errLate)
+		return connect.NewError(connect.CodeDeadlineExceeded, errBodyTimeout)
 	case err != nil:
-		return connect.NewError(connect.CodeInvalidArgument, errCutShort)
+		return connect.NewError(connect.CodeInvalidArgument, errBodyTruncated)
 	case enveloped && !isEnveloped(body.Bytes()):
 		return connect.NewError(connect.CodeInvalidArgument, errEnvelope)
 	}

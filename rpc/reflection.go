@@ -33,7 +33,7 @@ func mountReflection(mux *http.ServeMux, e *edge, g *guard) {
 	like := e.routes[keyquorumv1connect.CallServiceStreamProcedure]
 	opts := connect.WithHandlerOptions(
 		connect.WithCompression("gzip", nil, nil), connect.WithReadMaxBytes(maxReflectionMessage),
-		connect.WithInterceptors(g, questionGuard{edge: e, route: like}))
+		connect.WithInterceptors(g, reflectionGuard{edge: e, route: like}))
 	handle := func(path string, h http.Handler) {
 		mux.Handle(path, h)
 		e.routes[path+"ServerReflectionInfo"] = like
@@ -42,8 +42,8 @@ func mountReflection(mux *http.ServeMux, e *edge, g *guard) {
 	handle(grpcreflect.NewHandlerV1Alpha(reflector, opts))
 }
 
-// questionGuard is an interceptor that applies the edge's checks to each message of a reflection stream.
-type questionGuard struct {
+// reflectionGuard is an interceptor that applies the edge's checks to each message of a reflection stream.
+type reflectionGuard struct {
 	connect.UnaryInterceptorFunc // never called: reflection has only a stream
 
 	edge  *edge
@@ -51,21 +51,21 @@ type questionGuard struct {
 }
 
 // WrapStreamingHandler implements connect.Interceptor.
-func (g questionGuard) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (g reflectionGuard) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
-		return next(ctx, questions{conn, g, callOf(ctx)})
+		return next(ctx, reflectionConn{conn, g, callOf(ctx)})
 	}
 }
 
-type questions struct {
+type reflectionConn struct {
 	connect.StreamingHandlerConn
 
-	guard questionGuard
+	guard reflectionGuard
 	call  *call
 }
 
 // Receive implements connect.StreamingHandlerConn.
-func (q questions) Receive(msg any) error {
+func (q reflectionConn) Receive(msg any) error {
 	if err := q.StreamingHandlerConn.Receive(msg); err != nil {
 		if connect.CodeOf(err) == connect.CodeResourceExhausted {
 			return err

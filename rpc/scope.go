@@ -59,15 +59,15 @@ func limitIssue(l *fsm.Limits, req issuance) error {
 		return err
 	}
 	if len(l.Audiences) > 0 && len(req.GetAudience()) == 0 {
-		return beyond("audience", fmt.Sprintf("must be set, because the API token is limited to %q", l.Audiences))
+		return beyondTokenLimit("audience", fmt.Sprintf("must be set, because the API token is limited to %q", l.Audiences))
 	}
 	for i, audience := range req.GetAudience() {
 		if len(l.Audiences) > 0 && !slices.Contains(l.Audiences, audience) {
-			return beyond(fmt.Sprintf("audience[%d]", i), fmt.Sprintf("the API token is limited to %q", l.Audiences))
+			return beyondTokenLimit(fmt.Sprintf("audience[%d]", i), fmt.Sprintf("the API token is limited to %q", l.Audiences))
 		}
 	}
 	if l.MaxTTL != 0 && req.GetTtl().AsDuration() > l.MaxTTL {
-		return beyond("ttl", fmt.Sprintf("must not be longer than %v, the max-ttl of the API token", l.MaxTTL))
+		return beyondTokenLimit("ttl", fmt.Sprintf("must not be longer than %v, the max-ttl of the API token", l.MaxTTL))
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func limitRefresh(l *fsm.Limits, req *v1.RefreshRequest) error {
 
 func limitSetClaims(l *fsm.Limits, req *v1.SetClaimsRequest) error {
 	if len(l.Audiences) > 0 && !slices.Contains(l.Audiences, req.GetAudience()) {
-		return beyond("audience", fmt.Sprintf("the API token is limited to %q", l.Audiences))
+		return beyondTokenLimit("audience", fmt.Sprintf("the API token is limited to %q", l.Audiences))
 	}
 	return limitUser(l, req)
 }
@@ -89,9 +89,9 @@ func allowUser(l *fsm.Limits, user string) error {
 		slices.ContainsFunc(l.UserPrefixes, func(prefix string) bool { return strings.HasPrefix(user, prefix) }) {
 		return nil
 	}
-	return beyond("user", "the API token is limited to other users")
+	return beyondTokenLimit("user", "the API token is limited to other users")
 }
 
-func beyond(field, reason string) error {
+func beyondTokenLimit(field, reason string) error {
 	return fmt.Errorf("%w: %s: %s; ask an operator for one with other limits", fault.ErrPermissionDenied, field, reason)
 }

@@ -21,7 +21,7 @@ type ServerConfig struct {
 	// MaxStreams limits the concurrent requests on an HTTP/2 connection; 512 if zero. Some clients, such as Java's
 	// HttpClient, fail further requests instead of opening another connection.
 	MaxStreams int
-	// Refused counts and logs failed TLS handshakes; nil for not.
+	// Refused counts and logs failed TLS handshakes. It may be nil.
 	Refused *refusal.Log
 }
 
@@ -49,7 +49,7 @@ func NewServer(h http.Handler, cfg ServerConfig) *http.Server {
 		ConnState:   limits.track,
 		ErrorLog:    slog.NewLogLogger(netHTTPLog{cfg.Logger.Handler(), cfg.Refused}, slog.LevelDebug),
 		// This also limits the TLS handshake. A JVM that starts with a burst does hundreds of them at once, slowly.
-		// Until its headers have arrived a connection is idle, so it keeps no other out.
+		// Until its headers have arrived a connection is idle, so it can be replaced by a new one.
 		ReadHeaderTimeout: 15 * time.Second,
 		// Over HTTP/2, this and WriteTimeout are for each stream.
 		ReadTimeout: 15 * time.Second,

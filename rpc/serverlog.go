@@ -17,14 +17,14 @@ type netHTTPLog struct {
 // failedHandshake is the start of a message about a TLS handshake. The address follows, then ": " and the reason.
 const failedHandshake = "http: TLS handshake error from "
 
-// serious are the starts of messages about faults of the node: it cannot accept connections, or has panicked.
-var serious = []string{"http: Accept error", "http: panic serving", "http2: panic serving"}
+// seriousMessages are the starts of messages about faults of the node: it cannot accept connections, or has panicked.
+var seriousMessages = []string{"http: Accept error", "http: panic serving", "http2: panic serving"}
 
 // Enabled leaves the decision to Handle.
 func (netHTTPLog) Enabled(context.Context, slog.Level) bool { return true }
 
 func (h netHTTPLog) Handle(ctx context.Context, r slog.Record) error {
-	for _, start := range serious {
+	for _, start := range seriousMessages {
 		if strings.HasPrefix(r.Message, start) {
 			r.Level = slog.LevelError
 		}

@@ -45,7 +45,7 @@ type stream struct {
 	opening *call
 	in      *connect.BidiStream[v1.StreamRequest, v1.StreamResponse]
 	out     *replier
-	// running has the reader and the calls.
+	// running counts the goroutines of the reader and of the calls.
 	running sync.WaitGroup
 
 	mu      sync.Mutex
@@ -122,7 +122,7 @@ func (s *stream) abort(err error) {
 // dispatch handles one message, and reports whether this goroutine is still the reader.
 //
 // Handing a lone verification to another goroutine would take longer than the verification. So the reader serves it,
-// and appoints a successor if the call has to wait after all.
+// and starts a new reader if the call turns out to block.
 func (s *stream) dispatch(ctx context.Context, msg *v1.StreamRequest) (reading bool) {
 	s.cancel(msg.GetCanceled())
 	reading = true
@@ -168,7 +168,7 @@ func (s *stream) admit(ctx context.Context, m *v1.StreamRequest_Call) (*streamed
 	method, ok := s.methods[m.GetProcedure()]
 	id := s.opening.id + "." + strconv.FormatUint(m.GetId(), 10)
 	if !ok {
-		err := connect.NewError(connect.CodeUnimplemented, errors.New("procedure: send it as a request of its own"))
+		err := connect.NewError(connect.CodeUnimplemented, errors.New("procedure: cannot be called on a stream: send it as a request of its own"))
 		return nil, withRequestInfo(err, id)
 	}
 	r, to := s.opening.request, s.edge.routes[method.Path]

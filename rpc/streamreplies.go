@@ -17,13 +17,13 @@ import (
 const (
 	// replyTimeout is how long the caller of a stream may take to read one message.
 	replyTimeout = 15 * time.Second
-	// maxRepliesQueued makes a stream that is not read stop reading too.
+	// maxRepliesQueued limits the unsent replies. If the caller does not read them, the node stops reading its calls.
 	maxRepliesQueued = 1024
 	// A message takes no further replies once it has fullReplies bytes.
 	fullReplies = 64 << 10
 )
 
-// reply is something to send on a stream. Its zero value only causes a message.
+// reply is something to send on a stream. Its zero value sends an empty message.
 type reply struct {
 	msg     *v1.StreamResponse_Reply
 	closing bool

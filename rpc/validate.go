@@ -50,18 +50,18 @@ func checkIssuance(req issuance) error {
 	)
 }
 
-// checkRenews refuses an empty id: the request would begin a session that has ended.
+// checkRenews refuses an empty id. The request would otherwise count as a new login, and revive a session that has ended.
 func checkRenews(id *string) error {
 	if id == nil {
 		return nil
 	}
 	if _, err := fsm.ParseKeyID(*id); err != nil {
-		return fault.Invalid("renewsKeyId", "must be a key id, as Issue and Verify return it in keyId")
+		return fault.Invalid("renewsKeyId", "must be a key id, such as the keyId in an answer of Issue or Verify")
 	}
 	return nil
 }
 
-// checkName checks the name of a user, a node or something else that logs and audit records have.
+// checkName checks the name of a user, a node or anything else that appears in logs and audit records.
 func checkName(field, s string) error { return token.CheckSubject(field, s) }
 
 // checkOptional is checkName for a name that may be left out.
@@ -116,11 +116,11 @@ func checkRotate(req *v1.RotateRequest) error {
 	return cmp.Or(checkUser(req), checkOptional("session", req.GetSession()))
 }
 
-// checkRevoke refuses an empty session or token: a form without a value must not end all sessions of a user.
+// checkRevoke refuses an empty session or token, so that a missing value cannot end all sessions of a user by accident.
 func checkRevoke(req *v1.RevokeRequest) error {
 	switch {
 	case req.Token != nil && (req.GetUser() != "" || req.Session != nil || req.GetUnnamed()):
-		return fault.Invalid("token", "names the session already: leave out all other fields")
+		return fault.Invalid("token", "already identifies the session: leave out all other fields")
 	case req.Token != nil && req.GetToken() == "":
 		return fault.Invalid("token", "must not be empty")
 	case req.Token != nil:
@@ -223,7 +223,7 @@ func checkAlive(req *v1.AliveRequest) error {
 	}
 	for i, w := range req.GetWatches() {
 		if !isWatch(w) {
-			return fault.Invalid(fmt.Sprintf("watches[%d]", i), "must be a watch as Alive returned it for a token")
+			return fault.Invalid(fmt.Sprintf("watches[%d]", i), "must be a watch that an earlier call of Alive returned")
 		}
 	}
 	return cmp.Or(

@@ -58,7 +58,7 @@ func checkSetClaims(req *v1.SetClaimsRequest) error {
 func checkAdopt(req *v1.AdoptRequest) error {
 	switch {
 	case len(req.GetLegacyHash()) != sha256.Size:
-		return fault.Invalid("legacyHash", "must be a SHA-256 hash: 32 bytes, which JSON has in base64")
+		return fault.Invalid("legacyHash", "must be a SHA-256 hash of 32 bytes (in JSON, as base64)")
 	case !req.GetLegacyExpiresAt().IsValid():
 		return fault.Invalid("legacyExpiresAt", "must be the time when the legacy token expires")
 	}

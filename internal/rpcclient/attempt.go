@@ -40,7 +40,7 @@ func send[Req, Res any](ctx context.Context, c *Client, op operation, n *node, r
 	}
 	res, err := do(ctx, op, n, req)
 	if err == nil && op.kind != bulk && isEmpty(any(res).(proto.Message)) { // lists can be empty
-		err = connect.NewError(connect.CodeInternal, errEmpty)
+		err = connect.NewError(connect.CodeInternal, errEmptyAnswer)
 	}
 	if err == nil {
 		return res, nil
@@ -96,8 +96,8 @@ func (c *Client) record(ctx context.Context, op operation, n *node, took time.Du
 	}
 }
 
-// minBlame is the shortest time after which a missing answer is the node's fault.
-const minBlame = 50 * time.Millisecond
+// minTimeToBlame is the shortest time after which a missing answer is the node's fault.
+const minTimeToBlame = 50 * time.Millisecond
 
 // judge returns what an attempt says about the node.
 func judge(ctx context.Context, k kind, n *node, took time.Duration, err *Error) outcome {
@@ -109,7 +109,7 @@ func judge(ctx context.Context, k kind, n *node, took time.Duration, err *Error)
 	case errors.Is(err, errOtherCluster):
 		return otherCluster
 	case err.RequestID == "" && err.timedOut():
-		if took < max(minBlame, timeoutFactor*n.usualLatency(k, time.Now())) {
+		if took < max(minTimeToBlame, timeoutFactor*n.usualLatency(k, time.Now())) {
 			return unclear
 		}
 		return unanswered
@@ -148,9 +148,9 @@ func (e *Error) mayBeApplied() bool {
 	return false
 }
 
-// allowsAnother reports whether another node can be asked.
-func (e *Error) allowsAnother(resend rpcspec.Resend) bool {
-	if e.limited() {
+// allowsRetry reports whether another node can be asked.
+func (e *Error) allowsRetry(resend rpcspec.Resend) bool {
+	if e.rateLimited() {
 		return true
 	}
 	switch e.kind {
@@ -165,13 +165,13 @@ func (e *Error) unavailable(reason v1.Unavailable_Reason) bool {
 	return e.kind == ErrUnavailable && e.reason == reason
 }
 
-// limited reports whether the request exceeded a limit, and the node said when to try again.
-func (e *Error) limited() bool {
+// rateLimited reports whether the request exceeded a limit, and the node said when to try again.
+func (e *Error) rateLimited() bool {
 	return e.kind == ErrResourceExhausted && !e.RetryAt.IsZero() && e.RequestID != ""
 }
 
-// notFromNode reports whether the answer seems to be from something else than a node, such as another service at an old address. It has
-// no request id.
+// notFromNode reports whether the answer has no request id, and so seems to come from something other than a node,
+// such as another service at an old address.
 func (e *Error) notFromNode() bool {
 	switch e.kind {
 	case ErrUnavailable, ErrDeadlineExceeded, ErrOutcomeUnknown, ErrCanceled:
@@ -180,9 +180,9 @@ func (e *Error) notFromNode() bool {
 	return e.Node != "" && e.RequestID == "" && !e.unsent
 }
 
-// combine returns one error for all attempts: the most important one, with the others in Others. That is ErrOutcomeUnknown, else the last
-// answer of a node, else the last failure. After a write with an unknown outcome, a later error does not count: a conflict, for example,
-// can be the effect of that write.
+// combine returns one error for all attempts: the most important one, with the rest in Others. ErrOutcomeUnknown comes
+// first, then the last answer of a node, then the last failure. An unknown outcome outranks later errors because they can be its
+// effect: a conflict, for example, may be with the earlier attempt of the same write.
 func combine(failed []*Error, resend rpcspec.Resend) *Error {
 	weight := func(e *Error) int {
 		switch {

@@ -39,8 +39,8 @@ type balanced struct {
 	tried       []*node
 	rounds      int
 	triedLeader bool
-	// answered means that a node has answered, if only with an error. Then it makes no sense to wait for silent nodes. The answer of a node
-	// that is busy or shuts down does not count.
+	// answered is set once a node has answered, even with an error. The call then skips silent nodes. The answer of a node
+	// that is busy or shutting down does not count.
 	answered bool
 	// doublings counts the attempts of a login that timed out.
 	doublings int
@@ -82,7 +82,7 @@ func (b *balanced) again(ctx context.Context, last *Error) bool {
 	if exhausted && silent > 0 && last.unavailable(v1.Unavailable_CUT_OFF) {
 		return false // the nodes that answer are cut off, and the others do not answer
 	}
-	if exhausted || last.limited() {
+	if exhausted || last.rateLimited() {
 		now := time.Now()
 		usable := slices.ContainsFunc(r.all, func(n *node) bool { return n.usable(now) })
 		if b.rounds++; b.rounds == maxRounds || last.notFromNode() || !usable || !b.wait(ctx, last) {
@@ -162,7 +162,7 @@ func (b *balanced) pick() *node {
 	return b.c.roster.Load().pick(b.op.kind, b.tried, b.answered, followed)
 }
 
-// limit returns until when the node has to answer. If another node can be asked, a node does not get much more time than usual.
+// limit returns the deadline for the node's answer. If another node can be asked, a node does not get much more time than usual.
 func (b *balanced) limit(n *node) time.Time {
 	if b.op.Resend == rpcspec.IfUnsent || b.op.kind == revocation || len(b.c.roster.Load().all) < 2 || !b.c.budget.retry(0) {
 		return b.deadline

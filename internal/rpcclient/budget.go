@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// budgetWindow is for how long a request allows retries.
+// budgetWindow is about how long the retries that a request has earned are kept.
 const budgetWindow = 10 * time.Second
 
-// budget limits retries. Each request adds ratio, which decays over the window. Besides, perSecond is added each second, up to what
-// comes in one window. A retry costs one.
+// budget limits retries, each of which costs 1. It has two sources. Each request adds ratio, which decays over the window.
+// And each second adds perSecond, up to the amount of one window.
 type budget struct {
 	ratio, perSecond float64
 

@@ -17,12 +17,12 @@ const (
 	// quick reads are answered from a node's memory; bulk reads take longer.
 	quick kind = iota
 	bulk
-	// write is answered by the leader. So is revocation, which can take as long as a node is cut off, and therefore has no time limit of
-	// its own.
+	// write is answered by the leader. So is revocation, which has to wait for a node that is cut off. Its attempts therefore
+	// have no time limit besides that of the call.
 	write
 	revocation
-	// login is a write that waits like a revocation if a session has ended. The client cannot tell that from a node
-	// that hangs, so each attempt that times out doubles the time of the next.
+	// login is a write that waits like a revocation if it ends a session. The client cannot distinguish that wait from a
+	// node that hangs, so each attempt that times out doubles the time of the next.
 	login
 	// probing is for the client's own requests for the members.
 	probing
@@ -98,12 +98,12 @@ func callAs[Res, Req any](ctx context.Context, c *Client, op operation, req *Req
 		if err == nil {
 			return res, nil
 		}
-		if err.limited() && !refused {
+		if err.rateLimited() && !refused {
 			release() // a long wait for one user's limit must not hold up other users
 		}
 		failed = append(failed, err)
 		late := !deadline.IsZero() && !time.Now().Before(deadline)
-		if ctx.Err() != nil || late || !err.allowsAnother(op.Resend) {
+		if ctx.Err() != nil || late || !err.allowsRetry(op.Resend) {
 			break
 		}
 	}
@@ -152,7 +152,7 @@ type ordered struct {
 // next divides the time equally among the nodes that are left, if the call can be sent again.
 func (o *ordered) next(_ context.Context, last *Error) (*node, time.Time) {
 	left := len(o.nodes)
-	if left == 0 || last != nil && last.limited() {
+	if left == 0 || last != nil && last.rateLimited() {
 		return nil, time.Time{}
 	}
 	n := o.nodes[0]

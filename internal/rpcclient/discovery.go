@@ -22,8 +22,8 @@ const (
 	probeTimeout = time.Second
 	// maxAsked is how many nodes are asked at once for the leader.
 	maxAsked = 16
-	// recently is for how long an answer shows that a node is healthy.
-	recently = 2 * lookupInterval
+	// healthyFor is how long an answer counts as a sign that the node is healthy.
+	healthyFor = 2 * lookupInterval
 	// maxMembers is how many members a cluster can have. The six texts of a member have at most 256 bytes each.
 	maxMembers      = 256
 	maxMembersBytes = maxMembers * 2 << 10
@@ -155,7 +155,7 @@ func (c *Client) nextForLookup(tried []*node) *node {
 }
 
 // errOtherCluster means that a node belongs to another cluster.
-var errOtherCluster = errors.New("the node is in another cluster than the other nodes of this client")
+var errOtherCluster = errors.New("the node belongs to a different cluster from this client's other nodes")
 
 // members asks a node for the members; it returns nil if there is no valid answer. The request must have been counted there.
 func (c *Client) members(ctx context.Context, n *node) *membership {

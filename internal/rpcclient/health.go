@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// maxFailures is after how many failures in a row a node is ejected.
+	// A node is ejected after maxFailures failures in a row.
 	maxFailures = 3
 	// firstEjection is how long the first ejection lasts. Each one after it lasts twice as long, up to longestEjection.
 	firstEjection   = time.Second
 	longestEjection = 30 * time.Second
-	// silentFor is for how long a node that did not answer is only asked after all others. While there is no leader, the client looks the
+	// silentFor is how long a node that did not answer is asked last. While there is no leader, the client looks the
 	// members up more often than that, and so finds out whether the node answers again.
 	silentFor = 5 * time.Second
-	// latencyMemory is after how long a latency counts for a third.
+	// latencyMemory is the time in which the weight of a measured latency falls to about a third.
 	latencyMemory = 10 * time.Second
 )
 
@@ -37,11 +37,11 @@ const (
 
 // health is what the client has measured of a node. It is safe for concurrent use.
 type health struct {
-	// known is set once the node has returned the members. An answer of something else at its address does not count.
+	// known is set once the node has returned the members. An answer of another server at its address does not count.
 	known    atomic.Bool
 	mu       sync.Mutex
 	inFlight int
-	// held is how many of these wait at the node until something ends, and cost it nothing.
+	// held counts the requests in flight that are long polls. They cost the node nothing.
 	held atomic.Int32
 	// latency is for comparing nodes, and includes attempts that timed out. usual has answers only.
 	latency, usual [kindCount]latency
@@ -122,7 +122,7 @@ func (h *health) end(k kind, o outcome, took time.Duration) (probe bool) {
 	now := time.Now()
 	h.inFlight--
 	if k == quick && took > 0 {
-		h.noteQuick(o == healthy, took, now)
+		h.recordQuickCall(o == healthy, took, now)
 	}
 	if took > 0 {
 		h.latency[k].add(took, now)
@@ -185,7 +185,7 @@ func (h *health) silent(now time.Time) bool {
 func (h *health) recentlyHealthy(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return !h.ejected && h.failures == 0 && !h.answeredAt.IsZero() && now.Sub(h.answeredAt) < recently
+	return !h.ejected && h.failures == 0 && !h.answeredAt.IsZero() && now.Sub(h.answeredAt) < healthyFor
 }
 
 // nextProbe returns when to probe the node. If it returns false, the caller must stop probing.
@@ -226,8 +226,8 @@ func (h *health) cost(k kind, now time.Time) float64 {
 // maxSlowCalls times in a row.
 const promptAnswer, maxSlowCalls = 25 * time.Millisecond, 2
 
-// noteQuick records a quick call that was answered or has timed out. The lock is held.
-func (h *health) noteQuick(answered bool, took time.Duration, now time.Time) {
+// recordQuickCall records a quick call that was answered or has timed out. The lock is held.
+func (h *health) recordQuickCall(answered bool, took time.Duration, now time.Time) {
 	if answered {
 		h.progressAt = now
 	}

@@ -17,16 +17,18 @@ const (
 	minCalls = 16
 	// maxQueued limits the calls that wait in a lane.
 	maxQueued = 8192
-	// A call waits up to burstWait. A queue that has not been empty for standingAfter is overload, not a burst: a long
-	// wait then only adds latency. New calls wait up to overloadWait, or are refused at once if that would not be enough.
+	// During a burst, a call waits up to burstWait. If the queue has not been empty for standingAfter, the cluster is
+	// overloaded, and a long wait would only add latency. New calls then wait up to overloadWait, or are refused at once
+	// if that would not be enough.
 	burstWait, standingAfter, overloadWait = 2 * time.Second, time.Second, 250 * time.Millisecond
 	// backOff is how long the slot of a call stays unused after busy nodes have refused it.
 	backOff = 100 * time.Millisecond
-	// growth is what a success adds to a limit. A sign of overload subtracts 1, so about one request in 17 meets one.
+	// growth is what a success adds to a limit. A sign of overload subtracts 1.
+	// So the limit settles where about one request in 17 meets overload.
 	growth = 1.0 / 16
 )
 
-var errBacklog = errors.New("this client has more calls than the cluster can serve now: try again later")
+var errBacklog = errors.New("this client has more calls waiting than the cluster can serve now: try again later")
 
 // lane limits the concurrent calls of one kind, and queues the others in order of arrival. A call that is refused here
 // costs the cluster nothing. A lane is safe for concurrent use.
@@ -51,7 +53,7 @@ type meter struct {
 	current, previous int
 }
 
-// add counts n events, and returns how many a period has lately had.
+// add counts n events, and returns the recent number of events per period.
 func (m *meter) add(n int) int {
 	if age := time.Since(m.begun); age >= overloadWait {
 		m.previous, m.current, m.begun = int(float64(m.current)*overloadWait.Seconds()/age.Seconds()), 0, time.Now()
@@ -107,7 +109,7 @@ func (l *lane) acquire(ctx context.Context, deadline time.Time) error {
 	}
 }
 
-// full reports whether a new call would wait for more than half of overloadWait, and so perhaps in vain.
+// full reports whether a new call would wait for more than half of overloadWait, and so might time out.
 // The caller holds mu.
 func (l *lane) full() bool {
 	n := l.queue.Len()
@@ -144,7 +146,7 @@ func (l *lane) maxWait(deadline time.Time) time.Duration {
 	return min(left/4, burstWait)
 }
 
-// overloaded reports whether a queue that is not empty has stood for too long. The caller holds mu.
+// overloaded reports whether the queue, which must not be empty, has not drained for too long. The caller holds mu.
 func (l *lane) overloaded() bool { return !l.patient && time.Since(l.queuedSince) >= standingAfter }
 
 func (l *lane) release() {
@@ -177,7 +179,7 @@ func (l *lane) admit() {
 
 // busy reports whether a node has refused a request because it has too many.
 func (e *Error) busy() bool {
-	return e.unavailable(v1.Unavailable_BUSY) || e.limited() && time.Until(e.RetryAt) <= longestPause
+	return e.unavailable(v1.Unavailable_BUSY) || e.rateLimited() && time.Until(e.RetryAt) <= longestPause
 }
 
 // notAdmitted returns the error of a call that got no slot.

@@ -44,14 +44,14 @@ type link struct {
 	token secret.Text
 	// opening is closed when the current attempt to open a stream has ended; nil if there is none.
 	opening chan struct{}
-	// calls counts those without a stream since the last attempt.
+	// calls counts the calls that found no stream since the last attempt to open one.
 	calls int
 	// pause is zero unless the last attempt has failed. The next one waits until notBefore.
 	pause     time.Duration
 	notBefore time.Time
 }
 
-// failed does for an error on a stream what the transport does for a request.
+// failed handles the error of a call on a stream, as the transport does for a request.
 func (l *link) failed(ctx context.Context, err error) error {
 	markSent(ctx)
 	if connect.CodeOf(err) == connect.CodeUnauthenticated && l.client.token != nil {

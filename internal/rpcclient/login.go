@@ -10,8 +10,9 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// maxOfferTime limits a call that can return a refresh token, with all its attempts, whatever its caller allows. A
-// request that takes over 150 s from the device and back can look like reuse, and the application needs most of that.
+// maxOfferTime limits a call that can return a refresh token, with all its attempts, even if its caller
+// allows more. A refresh whose round trip from the device takes over 150 s can look like the reuse of a spent token, and most
+// of that time is left to the application.
 const maxOfferTime = 30 * time.Second
 
 // callForOffer is call for an RPC that can return a refresh token. The timeout applies if ctx has no deadline.

@@ -12,7 +12,7 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-var errEmpty = errors.New("the answer is empty: is there a Keyquorum node at this address?")
+var errEmptyAnswer = errors.New("the answer is empty: is there a Keyquorum node at this address?")
 
 // isEmpty reports whether an answer has no content although a node always sends some. An empty body is a valid message too, and
 // would look like an invalid token, or like a successful revocation.

@@ -61,7 +61,7 @@ func (c *config) open() (source *certs.Source, token *apiToken, err error) {
 		}
 	}
 	if len(c.tokens) > 1 {
-		faults = append(faults, errors.New("API token: there are several: give one"))
+		faults = append(faults, errors.New("API token: there are several: give only one"))
 	}
 	return source, token, errors.Join(faults...)
 }

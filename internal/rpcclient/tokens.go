@@ -27,7 +27,7 @@ func (c *Client) VerifyBatch(ctx context.Context, req *v1.VerifyBatchRequest) (*
 	if err == nil && (len(res.GetResults()) != len(req.GetTokens()) || slices.ContainsFunc(res.GetResults(), func(r *v1.VerifyBatchResponse_Result) bool {
 		return r.GetError() == "" && isEmpty(r.GetVerdict())
 	})) {
-		return nil, &Error{Op: "VerifyBatch", Message: errEmpty.Error(), kind: ErrInternal}
+		return nil, &Error{Op: "VerifyBatch", Message: errEmptyAnswer.Error(), kind: ErrInternal}
 	}
 	return res, err
 }
@@ -64,8 +64,8 @@ func (c *Client) ListSessions(ctx context.Context, req *v1.SessionServiceListReq
 	return call[v1.SessionServiceListResponse](ctx, c, req)
 }
 
-// Follow asks a node what has ended, for callers that keep verdicts. It asks the node with the address last while that can be used, and
-// returns the address of the one that it has asked. It asks once: the answer of another node does not continue the list of the first.
+// Follow asks a node which keys have ended, for callers that cache verdicts. It prefers the node whose address is last, and returns
+// the address of the node that it asked. It never retries, because one node's answer does not continue another's list.
 func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest) (res *v1.FollowResponse, asked string, err error) {
 	c.startDiscovery()
 	r := c.roster.Load()
@@ -73,7 +73,7 @@ func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest)
 	if i := slices.IndexFunc(r.all, func(n *node) bool { return n.address == last }); i >= 0 && r.all[i].begin(time.Now()) {
 		n = r.all[i]
 	} else if n = r.pick(quick, nil, false, nil); n == nil {
-		return nil, "", &Error{Op: "Follow", Message: "no node can be asked", kind: ErrUnavailable, unsent: true}
+		return nil, "", &Error{Op: "Follow", Message: "no node is available", kind: ErrUnavailable, unsent: true}
 	}
 	n.held.Add(1)
 	defer n.held.Add(-1)

@@ -30,7 +30,7 @@ func completeAlive(req *v1.AliveRequest, res *v1.AliveResponse) (*v1.AliveRespon
 	results := res.GetResults()
 	if len(results) != max(1, len(req.GetWatches())) ||
 		req.GetToken() != "" && results[0].GetUntil() != nil && res.GetWatch() == nil {
-		return nil, &Error{Op: "Alive", Message: errEmpty.Error(), kind: ErrInternal}
+		return nil, &Error{Op: "Alive", Message: errEmptyAnswer.Error(), kind: ErrInternal}
 	}
 	return res, nil
 }
