@@ -6,7 +6,6 @@ package lifecycle
 
 import (
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -20,16 +19,11 @@ func TestMain(m *testing.M) {
 	os.Exit(testkit.RealTime(m))
 }
 
-// documented returns the commands in a section of a page in docs.
+// documented returns the indented commands in a section of a page in docs.
 func documented(t testing.TB, page, heading string, want int) []string {
 	t.Helper()
-	text, err := os.ReadFile(testkit.Root("docs", page))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n#")
-	commands := regexp.MustCompile(`(?m)^    .+$`).FindAllString(section, -1)
+	text := strings.Join(testkit.ReadPage(t, "docs/"+page).Code(t, heading, ""), "")
+	commands := strings.Split(strings.TrimSpace(text), "\n")
 	if len(commands) != want {
 		t.Fatalf("%s, %s: want %d commands, got %q", page, heading, want, commands)
 	}

@@ -26,7 +26,7 @@ func TestStartIsRestoredElsewhereAsDocumented(t *testing.T) {
 	s.dir = elsewhere
 
 	s.run(unpack)
-	s.refuses("exec"+adapt, "the node's data is missing")
+	s.refuses("exec "+adapt, "the node's data is missing")
 	found = strings.Replace(found, "IDS", strings.Fields(s.run(show + " | grep -w app"))[0], 1)
 	s.background(found, "Waiting for the first node")()
 	s.tryWrongKeyring(serve, found)
@@ -47,6 +47,6 @@ func (s *startSite) tryWrongKeyring(serve, found string) {
 	kill := s.background(serve+" --keyring wrong", "keyquorum starts")
 	s.refuses(found, "with empty data directories")
 	kill()
-	s.refuses("exec"+serve, "move the directory away")
+	s.refuses("exec "+serve, "move the directory away")
 	s.run("mv cluster/n1/data unused")
 }
