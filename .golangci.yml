@@ -4,7 +4,6 @@ version: "2"
 
 run:
   timeout: 20m
-  build-tags: [compose]
   # The fault is in the tools' pins, not in go.mod, if these two disagree.
   modules-download-mode: readonly
 

@@ -6,8 +6,12 @@ SHELL       := bash
 MAKEFLAGS   += --no-builtin-rules --warn-undefined-variables
 .DEFAULT_GOAL := help
 
+# The level of the suites: quick, full or deep.
+KEYQUORUM_TESTS ?= full
+deep = $(filter deep,$(KEYQUORUM_TESTS))
+
 GO       ?= go
-FUZZTIME ?= 20000x
+FUZZTIME ?= $(if $(deep),500000x,20000x)
 BENCH    ?= .
 ARGS     ?=
 PKGS     ?= ./...
@@ -29,6 +33,8 @@ GENERATED := rpc/gen internal/compat/oldapi/oldpb internal/compat/migrate/logpb 
 # latest release.
 RELEASED  ?=
 MODULE    := github.com/keyquorum/keyquorum
+# The other modules. They keep large dependencies out of what users download.
+MODULES   := deploy/release docs/examples/integrations test/browser test/compare test/helm
 
 # One folder of tools for each set of pins and each version of Go: changing either builds them anew, switching back
 # finds the old ones.
@@ -118,37 +124,120 @@ release: ## Build archives, packages, images, SBOMs and checksums for PLATFORMS 
 	$(STAGE)/release -version '$(VERSION)' -epoch $(SOURCE_DATE_EPOCH) -stage $(STAGE) -out bin/release $(PLATFORMS)
 
 .PHONY: release-test
-release-test: $(GOLANGCI) ## Build a release twice, install it, and use it; needs root, docker, rpm and systemd-analyze
-	cd deploy/release && export CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' && \
-	  $(GO) mod tidy -diff && $(GO) test -vet off . && $(GOLANGCI) run --allow-parallel-runners .
-	test/release/run
+release-test: ## Build a release, install it, and use it; needs root, docker, rpm and systemd-analyze
+	cd deploy/release && $(call static,test) -vet off .
+	KEYQUORUM_TESTS=$(KEYQUORUM_TESTS) test/release/run
 
 .PHONY: vulncheck
 vulncheck: ## Look for known vulnerabilities in the command and the client; needs Go's online database
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/... ./client/...
 
-##@ Test
+##@ Test; suites run at the level full, unless KEYQUORUM_TESTS says quick or deep: docs/internals/testing.md
+
+# $(suite) PACKAGES runs tests at that level.
+suite = KEYQUORUM_TESTS=$(KEYQUORUM_TESTS) $(GO) test -count 1 -vet off -timeout $(if $(deep),3h,20m) $(ARGS)
+
+# The packages that have nodes in real time say so in their TestMain. The others are bound by the processor.
+packages  = $(patsubst $(MODULE)/%,./%,$(shell $(GO) list ./...))
+real_time = $(filter $(packages),$(patsubst %/,./%,$(dir $(shell git grep -lE '(testkit.RealTime|e2e.Main)\(m\)' '*_test.go'))))
 
 .PHONY: test
-test: ## Run the tests of PKGS
+test: ## Run the quick tests of PKGS
 	$(GO) test $(PKGS)
 
-# -short leaves out repeated rounds and measurements. One processor for each test, as Go's detector crashes where two
-# threads run timers of one synctest bubble: https://go.dev/issue/78156.
+.PHONY: computing-test
+computing-test: ## Run all packages that are bound by the processor: package tests, models, simulations, planted faults
+	$(suite) $(filter-out $(real_time),$(packages))
+
+.PHONY: real-time-test
+real-time-test: ## Run all packages that have nodes in real time, except the one that needs docker
+	$(suite) $(filter-out ./test/compose,$(real_time))
+
+# One processor for each test, as Go's detector crashes where two threads run timers of one synctest bubble:
+# https://go.dev/issue/78156. The detector does not see into other processes, and each search of a model is one goroutine.
+unraced := $(addprefix ./test/,compat compose docs e2e gateways lifecycle model% monitoring planted)
+
 .PHONY: race
-race: ## Run the tests of PKGS under the race detector
-	CGO_ENABLED=1 $(GO) test -race -short -vet off -cpu 1 -timeout 20m $(PKGS)
+race: ## Run the quick tests under the race detector; at the level deep, the full ones
+	CGO_ENABLED=1 KEYQUORUM_TESTS=$(if $(deep),full,quick) $(GO) test -race -vet off -cpu 1 -parallel 2 -timeout 2h \
+	  $(if $(filter ./...,$(PKGS)),$(filter-out $(unraced),$(packages)),$(PKGS))
+
+.PHONY: fuzz
+fuzz: ## Run each fuzz target for FUZZTIME (20000x: inputs; 30s: a time)
+	FUZZTIME=$(FUZZTIME) GO=$(GO) bash .ci/fuzz
+
+.PHONY: cover
+cover: ## Measure what the tests cover: bin/cover.html
+	@mkdir -p bin
+	$(GO) test -coverprofile=bin/cover.out -coverpkg=$(PKGS) $(PKGS)
+	$(GO) tool cover -html=bin/cover.out -o bin/cover.html
+	$(GO) tool cover -func=bin/cover.out | tail -n 1
+
+##@ One suite
+
+.PHONY: cluster-test
+cluster-test: ## Test clusters in virtual time
+	$(suite) ./test/cluster
+
+.PHONY: sim
+sim: ## Simulate SEEDS clusters under faults, from seed FROM on; the last line has the sums
+	@mkdir -p bin
+	$(GO) test -c -o bin/sim.test ./test/sim
+	@cd test/sim && KEYQUORUM_SEEDS=$(SEEDS) KEYQUORUM_SEED_FROM=$(FROM) ../../bin/sim.test -test.run TestSeeds -test.timeout 0
+
+.PHONY: planted
+planted: ## Plant known faults in the code, and see which check catches each; only some: ARGS='-faults NAME,NAME'
+	cd test/planted && $(suite) -v
+
+.PHONY: model
+model: KEYQUORUM_TESTS = deep
+model: ## Explore the models of the protocol at the level deep; takes minutes and 8 GB of memory
+	$(suite) -v -p 1 ./test/model/...
+
+.PHONY: e2e
+e2e: ## Test the real binary as processes
+	$(suite) -v ./test/e2e
+
+.PHONY: partition
+partition: ## Cut nodes off from each other, each in a network namespace of its own; needs root, ip and nft
+	$(suite) -v -run Partition ./test/e2e
+
+.PHONY: capture
+capture: ## Capture all traffic of a cluster, and search it, its disks and its logs for secrets; needs root and ip
+	$(suite) -v -run Capture ./test/e2e
+
+.PHONY: abuse
+abuse: KEYQUORUM_TESTS = deep
+abuse: ## Abuse each kind of port of a cluster for a minute: random bytes, half-open connections, wrong certificates
+	$(suite) -v -run Abused ./test/e2e
+
+.PHONY: gateway-test
+gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configured by docs/examples/proxies
+	$(suite) ./test/gateways
+
+.PHONY: monitoring-test
+monitoring-test: ## Test the alerts, and the dashboard's queries against a real cluster; needs prometheus
+	$(suite) ./test/monitoring
+
+.PHONY: browser-test
+browser-test: ## Use the console, the example, a site with subdomains and a chaos report in BROWSER; needs nginx and python3
+	cd test/browser && $(suite) -v -browser '$(BROWSER)'
+
+.PHONY: console-picture
+console-picture: ## Take the manual's picture of the console, docs/console.png, in BROWSER; takes five minutes
+	cd test/browser && KEYQUORUM_TESTS=full $(GO) test -count 1 -v -run ClusterAtWork -browser '$(BROWSER)' -picture $(CURDIR)/docs/console.png
+
+.PHONY: integrations
+integrations: ## Test the examples in docs/examples/integrations, which are a module of their own
+	cd docs/examples/integrations && $(suite) ./...
 
 .PHONY: compose-test
 compose-test: ## Test docker-compose.yml with real containers; needs docker
-	$(MAKE) --no-print-directory image IMAGE=keyquorum-test
-	COMPOSE='$(COMPOSE)' KEYQUORUM_IMAGE=keyquorum-test $(GO) test -tags compose -count 1 -v -timeout 15m ./test/compose
+	$(suite) -v ./test/compose
 
 .PHONY: helm-test
-helm-test: $(GOLANGCI) ## Render the Helm chart, and run its pods as containers; needs docker and root
-	$(MAKE) --no-print-directory image IMAGE=keyquorum-helm:test
-	cd test/helm && $(GO) mod tidy -diff && $(GO) test -vet off -count 1 -v -timeout 20m -image keyquorum-helm:test && \
-	  $(GOLANGCI) run --allow-parallel-runners .
+helm-test: ## Render the Helm chart, and run its pods as containers; needs docker and root
+	cd test/helm && $(suite) -v
 
 .PHONY: chaos-files
 chaos-files: image-files ## Build the program that runs chaos tests, for its image
@@ -179,73 +268,7 @@ chaos: chaos-image $(if $(upgrading),chaos-builds) ## Break a cluster in contain
 	  $(if $(upgrading),-f test/chaos/upgrade.yml) run --rm chaos || status=$$?; \
 	$(await_chaos); exit $$status
 
-.PHONY: browser-test
-browser-test: $(GOLANGCI) ## Use the console, the example, a site with subdomains and a chaos report in BROWSER; needs nginx and python3
-	cd test/browser && $(GO) mod tidy -diff && KEYQUORUM_TESTS=full $(GO) test -vet off -count 1 -timeout 10m -v -browser '$(BROWSER)' && \
-	  $(GOLANGCI) run --allow-parallel-runners .
-
-.PHONY: console-picture
-console-picture: ## Take the manual's picture of the console, docs/console.png, in BROWSER; takes five minutes
-	cd test/browser && KEYQUORUM_TESTS=full $(GO) test -count 1 -v -run ClusterAtWork -browser '$(BROWSER)' -picture $(CURDIR)/docs/console.png
-
-.PHONY: gateway-test
-gateway-test: ## Send requests through nginx, Caddy, HAProxy and Apache, configured by docs/examples/proxies
-	$(GO) test -count 1 -timeout 15m ./test/gateways -full $(if $(PATIENT),-patient)
-
-.PHONY: monitoring-test
-monitoring-test: ## Test the alerts, and the dashboard's queries against a real cluster; needs prometheus
-	$(GO) test -count 1 -timeout 15m ./test/monitoring -prometheus
-
-.PHONY: integrations
-integrations: $(GOLANGCI) ## Test and lint the examples in docs/examples/integrations, which are a module of their own
-	cd docs/examples/integrations && $(GO) mod tidy -diff && $(GO) vet ./... && $(GO) test ./... && $(GOLANGCI) run ./...
-
-.PHONY: cluster-test
-cluster-test: ## Run all rounds of the tests of clusters in virtual time
-	$(GO) test -count 1 -timeout 30m ./test/cluster -full
-
-.PHONY: e2e
-e2e: ## Run all rounds of the tests of the real binary as processes
-	$(GO) test -count 1 -v -timeout 30m ./test/e2e -full
-
-.PHONY: partition
-partition: ## Cut nodes off from each other, each in a network namespace of its own; needs root, ip and nft
-	unshare --net $(GO) test -count 1 -v -timeout 30m -run Partition ./test/e2e -partition
-
-.PHONY: capture
-capture: ## Capture all traffic of a cluster, and search it, its disks and its logs for secrets; needs root and ip
-	unshare --net $(GO) test -count 1 -v -timeout 5m -run Capture ./test/e2e -capture
-
-.PHONY: abuse
-abuse: ## Abuse each kind of port of a cluster for a minute: random bytes, half-open connections, wrong certificates
-	$(GO) test -count 1 -v -timeout 15m -run Abused ./test/e2e -abuse 1m
-
-.PHONY: sim
-sim: ## Simulate SEEDS clusters under faults, from seed FROM on; the last line has the sums
-	@mkdir -p bin
-	$(GO) test -c -o bin/sim.test ./test/sim
-	@cd test/sim && KEYQUORUM_SEEDS=$(SEEDS) KEYQUORUM_SEED_FROM=$(FROM) ../../bin/sim.test -test.run TestSeeds -test.timeout 0
-
-.PHONY: planted
-planted: ## Plant each known fault in the code, and see which check catches it; takes minutes
-	test/planted/overlay
-	$(GO) test -c -overlay bin/_planted/overlay.json -o bin/_planted/ ./client ./node/consensus/raftnet ./node/freshness ./node/leases ./test/cluster
-	$(GO) test -tags planted -overlay bin/_planted/overlay.json -count 1 -v -timeout 30m -run 'TestPlanted$$' ./test/planted
-
-SESSIONS ?= 100000,1000000,10000000
-
-.PHONY: scale million
-scale: ## Measure three nodes with up to ten million sessions; takes minutes, 10 GB of memory and 15 GB of disk
-	$(GO) test -count 1 -v -timeout 60m -run 'TestScale$$' ./test/e2e -sessions $(SESSIONS)
-million: scale
-
-.PHONY: model
-model: ## Explore the model of the protocol deeper than the tests do; takes minutes and 8 GB of memory
-	KEYQUORUM_MODEL=deep $(GO) test -count 1 -v -timeout 60m ./test/model/...
-
-.PHONY: fuzz
-fuzz: ## Run each fuzz target FUZZTIME (20000x: inputs; 30s: a time)
-	FUZZTIME=$(FUZZTIME) GO=$(GO) bash .ci/fuzz
+##@ Measure
 
 .PHONY: bench
 bench: ## Run the benchmarks of PKGS that match BENCH
@@ -256,22 +279,25 @@ compare: ## Compare with Redis and etcd, and write docs/reference/performance.md
 	cd test/compare && KEYQUORUM_TESTS=full $(GO) test -count 1 -v -timeout 30m -run TestCompare -docs ../../docs/reference $(ARGS)
 
 .PHONY: compare-check
-compare-check: $(GOLANGCI) ## Lint the comparison, which is a module of its own, and run it at a tiny size
-	cd test/compare && $(GO) mod tidy -diff && $(GO) vet . && $(GOLANGCI) run --allow-parallel-runners . && \
-	  KEYQUORUM_TESTS=full $(GO) test -count 1 -timeout 20m -tokens 300 -turns 1 -turn 20ms -patient
+compare-check: ## Run the comparison at a tiny size, to see that it still works
+	cd test/compare && $(suite) -tokens 300 -turns 1 -turn 20ms -patient
 
-.PHONY: cover
-cover: ## Measure what the tests cover: bin/cover.html
-	@mkdir -p bin
-	$(GO) test -coverprofile=bin/cover.out -coverpkg=$(PKGS) $(PKGS)
-	$(GO) tool cover -html=bin/cover.out -o bin/cover.html
-	$(GO) tool cover -func=bin/cover.out | tail -n 1
+SESSIONS ?= 100000,1000000,10000000
+
+.PHONY: scale million
+scale: ## Measure three nodes with up to ten million sessions; takes minutes, 10 GB of memory and 15 GB of disk
+	KEYQUORUM_TESTS=full $(GO) test -count 1 -v -timeout 60m -run 'TestScale$$' ./test/e2e -sessions $(SESSIONS)
+million: scale
 
 ##@ Check
 
 .PHONY: ci
 ci: ## Run all that a change has to pass, as .ci/run does
 	bash .ci/run
+
+.PHONY: deep
+deep: ## Run the same checks with all seeds, rounds and planted faults, as the hosted workflow does nightly; takes hours
+	KEYQUORUM_TESTS=deep bash .ci/run
 
 .PHONY: fmt
 fmt: $(GOLANGCI) $(BUF) ## Format the Go code and the protos
@@ -286,12 +312,12 @@ fmt-check: $(GOLANGCI) $(BUF) ## Fail if something is not formatted
 .PHONY: vet
 vet: ## Compile all packages, and run go vet on them and their tests
 	$(GO) build ./...
-	$(GO) vet -tags compose ./...
+	$(GO) vet ./...
 
 .PHONY: lint
-lint: $(GOLANGCI) ## Run the linters of .golangci.yml
+lint: $(GOLANGCI) ## Run the linters of .golangci.yml on all modules
 	$(GOLANGCI) config verify
-	$(GOLANGCI) run ./...
+	for module in . $(MODULES); do (cd $$module && $(GOLANGCI) run ./...); done
 
 .PHONY: compose-check
 compose-check: ## Fail if docker compose v2 does not accept the compose files
@@ -303,18 +329,18 @@ client-modules: ## Print the modules that a program gets with the Go client, whi
 	echo "$$modules"; (($$(wc -l <<<"$$modules") <= 8))
 
 .PHONY: mod-check
-mod-check: client-modules ## Fail if go.mod is not tidy or a module's content has changed
-	$(GO) mod tidy -diff
+mod-check: client-modules ## Fail if a go.mod is not tidy or a module's content has changed
+	for module in . $(MODULES); do (cd $$module && $(GO) mod tidy -diff); done
 	$(GO) mod verify
 
 .PHONY: cross
 cross: ## Compile the command for Windows and macOS: docs/reference/platforms.md
-	GOOS=windows GOARCH=amd64 $(GO) build ./cmd/... ./client/...
-	GOOS=darwin GOARCH=arm64 $(GO) build ./cmd/... ./client/...
+	GOOS=windows GOARCH=amd64 $(call static,build) ./cmd/... ./client/...
+	GOOS=darwin GOARCH=arm64 $(call static,build) ./cmd/... ./client/...
 
 .PHONY: wasip1
 wasip1: ## Build what has to run on wasip1
-	GOOS=wasip1 GOARCH=wasm CGO_ENABLED=0 $(GO) build $(WASI_PKGS)
+	GOOS=wasip1 GOARCH=wasm $(call static,build) $(WASI_PKGS)
 
 ##@ Protos
 
@@ -355,11 +381,11 @@ releases: ## Build all earlier releases, which the tests otherwise do when they 
 
 .PHONY: lifecycle
 lifecycle: ## Start, upgrade, migrate and recover clusters of real processes, with released builds
-	KEYQUORUM_TESTS=$${KEYQUORUM_TESTS:-full} $(GO) test -count 1 -v -timeout 15m ./test/lifecycle
+	$(suite) -v ./test/lifecycle
 
 .PHONY: compat
 compat: api-breaking proto-breaking ## Fail if a released Go name, proto field, flag, variable or metric is gone
-	KEYQUORUM_TESTS=full $(GO) test -count 1 -v ./test/compat
+	$(suite) -v ./test/compat
 
 # apidiff exits with 0 whatever it finds. The variables are those of `make build`, to share its compiled packages.
 apidiff = CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' $(APIDIFF) -m
@@ -379,7 +405,7 @@ proto-breaking: $(BUF) ## Fail if the protos have an incompatible change since R
 tools: $(APIDIFF) $(BUF) $(PLUGINS) $(GOLANGCI) ## Build the pinned tools
 
 # $(call tool,PACKAGE) builds one tool of internal/tools into $(TOOLS). The tools' own module decides its version.
-tool = cd internal/tools && GOWORK=off $(GO) build -o $@ $(1)
+tool = cd internal/tools && GOWORK=off $(call static,build) -o $@ $(1)
 
 $(APIDIFF):
 	$(call tool,golang.org/x/exp/cmd/apidiff)

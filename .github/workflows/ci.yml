@@ -7,16 +7,15 @@ on:
     tags: ["v*"]
   pull_request:
   schedule:
-    - cron: "17 4 * * 1" # vulnerabilities are also found in code that has not changed
+    - cron: "17 2 * * *" # the deep checks; vulnerabilities are also found in code that has not changed
 
 permissions:
   contents: read
 
 jobs:
   ci:
-    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 90 }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -24,7 +23,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true, cache: false}
-      - run: sudo env "PATH=$PATH" make ci # root installs packages and creates namespaces
+      # Root installs packages and creates namespaces.
+      - run: sudo env "PATH=$PATH" make ${{ github.event_name == 'schedule' && 'deep' || 'ci' }}
 
   vulncheck:
     runs-on: ubuntu-24.04

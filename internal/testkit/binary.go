@@ -44,27 +44,26 @@ var binary = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	defer building.Close()
-	// make and a plain go test compile with different settings. Neither replaces the binary that the other is running.
-	path := filepath.Join(filepath.Dir(building.Name()), digest(os.Getenv("GOFLAGS")+os.Getenv("CGO_ENABLED")), "keyquorum")
-	_, err = goCommand("build", "-o", path, "./cmd/keyquorum")
+	// The quick tests link the packages that go test has compiled already. The others use a static build, as users do.
+	path := filepath.Join(filepath.Dir(building.Name()), ByLevel("quick", "static", "static"), "keyquorum")
+	static := []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false"}
+	_, err = goCommand(ByLevel(nil, static, static), "build", "-o", path, "./cmd/keyquorum")
 	return path, errors.Join(err, noteSources())
 })
 
 // sharedDir is the folder that the test processes of this checkout share.
 var sharedDir = sync.OnceValues(func() (string, error) {
-	cache, err := goCommand("env", "GOCACHE")
+	cache, err := goCommand(nil, "env", "GOCACHE")
 	if err != nil {
 		return "", err
 	}
-	dir := filepath.Join(strings.TrimSpace(cache), "keyquorum", digest(root))
+	dir := filepath.Join(strings.TrimSpace(cache), "keyquorum", fmt.Sprintf("%.8x", sha256.Sum256([]byte(root))))
 	return dir, os.MkdirAll(dir, 0o750)
 })
 
-func digest(text string) string { return fmt.Sprintf("%.8x", sha256.Sum256([]byte(text))) }
-
-func goCommand(args ...string) (string, error) {
+func goCommand(env []string, args ...string) (string, error) {
 	cmd := exec.Command("go", args...) //nolint:noctx,gosec // it ends with the build; the arguments are ours
-	cmd.Dir = root
+	cmd.Dir, cmd.Env = root, append(os.Environ(), env...)
 	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%w\n%s", err, exit.Stderr)
