@@ -65,7 +65,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv("CMD_TEST_MAIN") != "" {
 		main()
 	}
-	os.Exit(testkit.RunWaiting(m))
+	os.Exit(testkit.RealTime(m))
 }
 
 // By default, the system ends a process that writes to a pipe without a reader. The demo must clean up first.

@@ -386,4 +386,4 @@ func BenchmarkAuth(b *testing.B) {
 	}
 }
 
-func TestMain(m *testing.M) { os.Exit(testkit.RunWaiting(m)) }
+func TestMain(m *testing.M) { os.Exit(testkit.RealTime(m)) }
