@@ -120,6 +120,7 @@ release: ## Build archives, packages, images, SBOMs and checksums for PLATFORMS 
 	    -ldflags '-s -w -X main.version=$(VERSION)' -o $(STAGE)/$$platform/ ./cmd/keyquorum; \
 	done
 	for shell in bash fish zsh; do $(call static,run) ./cmd/keyquorum completion $$shell >$(STAGE)/completions/$$shell; done
+	deploy/release/manual $(STAGE)/manual $(SOURCE_DATE_EPOCH)
 	cd deploy/release && $(call static,build) -o ../../$(STAGE)/release .
 	$(STAGE)/release -version '$(VERSION)' -epoch $(SOURCE_DATE_EPOCH) -stage $(STAGE) -out bin/release $(PLATFORMS)
 

@@ -10,7 +10,7 @@ license: Apache-2.0
 description: |-
   Replicated store of per-session JWT signing keys
   Keyquorum issues, verifies and revokes JWTs. This package has the server,
-  the gateway for reverse proxies, and the command line.
+  the gateway for reverse proxies, the command line, and the manual.
 
 scripts:
   preinstall: deploy/packages/preinstall
@@ -69,9 +69,11 @@ contents:
     expand: true
     file_info: *public
 
-  - dst: /usr/share/doc/keyquorum
-    type: dir
-    file_info: {mode: 0755}
+  # deploy/release/manual has set the modes and times of these files.
+  - src: ${STAGE}/manual
+    dst: /usr/share/doc/keyquorum
+    type: tree
+    expand: true
   - src: LICENSE
     dst: /usr/share/doc/keyquorum/copyright
     file_info: *public

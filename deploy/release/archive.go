@@ -8,7 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"strings"
 )
 
 // file is an entry of an archive. Nothing in it comes from the machine that builds the release.
@@ -31,21 +31,20 @@ func (t target) writeArchive(w io.Writer) error {
 	return errors.Join(t.writeTar(compressed, files), compressed.Close())
 }
 
+// archiveFiles puts the manual beside the binary, so that a message's docs/… is a path in the archive.
 func (t target) archiveFiles() ([]file, error) {
 	files := []file{t.binary, t.licenses}
-	for _, source := range []struct{ dir, name string }{
-		{".", "LICENSE"},
-		{t.stage, "completions/bash"},
-		{t.stage, "completions/fish"},
-		{t.stage, "completions/zsh"},
-	} {
-		content, err := os.ReadFile(filepath.Join(source.dir, source.name))
-		if err != nil {
-			return nil, err
+	stage := os.DirFS(t.stage)
+	add := func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
 		}
-		files = append(files, file{name: source.name, mode: 0o644, content: content})
+		content, err := fs.ReadFile(stage, name)
+		files = append(files, file{name: strings.TrimPrefix(name, "manual/"), mode: 0o644, content: content})
+		return err
 	}
-	return files, nil
+	err := errors.Join(fs.WalkDir(stage, "completions", add), fs.WalkDir(stage, "manual", add))
+	return files, err
 }
 
 func (r release) writeTar(w io.Writer, files []file) error {

@@ -21,7 +21,7 @@ const program = "keyquorum"
 type release struct {
 	version string    // without a leading v
 	time    time.Time // of every file
-	stage   string    // the folder with OS/ARCH/keyquorum, completions and volumes
+	stage   string    // the folder with OS/ARCH/keyquorum, completions, manual and volumes
 	out     string
 }
 
