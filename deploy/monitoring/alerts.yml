@@ -1,5 +1,6 @@
-# Alerting rules for Prometheus: see docs/MONITORING.md. The tests are in test/monitoring.
-# A cluster is one job, in one Kubernetes namespace if there is such a label.
+# Alerting rules for Prometheus: see docs/operating/monitoring.md. The tests are in test/monitoring.
+# The rules treat each job as one cluster. If targets have the label "namespace", each namespace counts separately.
+# docs/runbooks/README.md lists the runbook of each alert. The runbook URLs never change, and lead to the same pages.
 groups:
   - name: keyquorum-availability
     rules:
@@ -11,7 +12,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Cluster {{ $labels.job }} has no leader.
-          description: Logins, logouts and verification fail. Run "keyquorum status".
+          description: Logins, logouts and verifications are failing. Run "keyquorum status" to see why.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#no-leader
 
       - alert: KeyquorumNotScraped
@@ -19,7 +20,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Prometheus knows no Keyquorum node.
+          summary: Prometheus has no target that is a Keyquorum node.
           description: Check that the nodes exist, and that the name of their job contains "keyquorum".
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-majority-is-gone
 
@@ -29,7 +30,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} does not respond to Prometheus.
-          description: Start it again, or check its probe-listen address.
+          description: If the node has stopped, start it. If it runs, check its probe-listen address.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-node-is-gone
 
       - alert: KeyquorumNodeMissing
@@ -49,7 +50,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Cluster {{ $labels.job }} has fewer than three voters.
-          description: It cannot survive the loss of one. Start or add nodes.
+          description: The cluster stops if one voter fails. Start the missing nodes, or add new ones.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-node-is-gone
 
       - alert: KeyquorumNodeNotReady
@@ -58,10 +59,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} is not ready.
-          description: Its /readyz says why.
+          description: The node cannot serve requests. "keyquorum status" and the node's /readyz say why.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#status
 
-      # A follower that is not ready has its own warning: clients use the other nodes.
+      # A follower that is not ready is left out. Clients use the other nodes, and KeyquorumNodeNotReady covers it.
       - alert: KeyquorumWritesRefused
         expr: keyquorum_writes_refused == 1 unless (keyquorum_ready == 0 and keyquorum_raft_leading == 0)
         for: 1m
@@ -71,14 +72,16 @@ groups:
           description: Run "keyquorum status" to see why.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#status
 
-      # 4 s suits the default max-staleness of 5 s.
+      # The threshold of 4 s suits the default max-staleness of 5 s. Raise it if your cluster has a longer one.
       - alert: KeyquorumNodeStale
         expr: keyquorum_staleness_seconds > 4 or keyquorum_staleness_seconds < 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} cannot confirm that its state is current.
-          description: It refuses to verify tokens beyond max-staleness. Check its connection to the leader.
+          description: >-
+            The node stops verifying tokens once its state is older than max-staleness. Check its connection to the
+            leader.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#no-leader
 
       - alert: KeyquorumNodeCatchingUp
@@ -87,7 +90,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has been catching up for ten minutes.
-          description: Its network or disk is too slow.
+          description: The node is still copying the leader's state. Check whether its network or its disk is too slow.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-node-is-gone
 
       - alert: KeyquorumStatusWarnings
@@ -101,17 +104,17 @@ groups:
 
   - name: keyquorum-requests
     rules:
-      # A client that is refused a call stream continues with single requests.
+      # Refused call streams are left out, because the client then sends its calls as separate requests.
       - alert: KeyquorumOverloaded
         expr: sum without (kind) (rate(keyquorum_rpc_overloaded_total{kind!="stream"}[5m])) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} refuses requests because of its limits.
-          description: Reduce the load, or add capacity.
+          description: Run "keyquorum status" to see which caller sends them. Reduce the load, or add capacity.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-node-is-overloaded
 
-      # "for" exceeds the window, so that the failures during one election do not alert.
+      # "for" is longer than the window of the rate, so that the failures during one election do not fire the alert.
       - alert: KeyquorumRequestsFailing
         expr: |
           sum without (procedure, code) (
@@ -132,8 +135,8 @@ groups:
         annotations:
           summary: Logouts in {{ $labels.job }} waited for a {{ $labels.waited_for }}.
           description: >-
-            A client is a Go client or a gateway. The log of {{ $labels.instance }} names it in "a revocation was
-            slow".
+            A node, a Go client or a gateway did not confirm a logout in time. To find out which, search the log of
+            {{ $labels.instance }} for "a revocation was slow".
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#log-outs-are-slow
 
       - alert: KeyquorumTooManySessions
@@ -142,12 +145,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Sessions in {{ $labels.job }} end because their users have too many.
-          description: An application starts more than sessions-per-user. The audit log names the users.
+          description: >-
+            An application starts more sessions for one user than the setting sessions-per-user allows. The audit log
+            names the users.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#everybody-has-to-log-in-again
 
   - name: keyquorum-clocks-and-disks
     rules:
-      # A node that has yet to join does not know the time either.
+      # A follower that is not ready is left out, because a node that has not joined yet does not know the time either.
       - alert: KeyquorumClocksWrong
         expr: |
           (keyquorum_clock_known == 0 unless (keyquorum_ready == 0 and keyquorum_raft_leading == 0))
@@ -155,8 +160,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} has no valid time to issue tokens with.
-          description: The clocks disagree, or were ahead. Run "keyquorum status".
+          summary: Node {{ $labels.instance }} cannot issue tokens because the clocks are wrong.
+          description: The voters' clocks disagree, or they were ahead. Run "keyquorum status" to see what to do.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#the-clocks-were-wrong
 
       - alert: KeyquorumClockOffset
@@ -165,7 +170,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The clock of {{ $labels.voter }} is off by {{ $value | humanizeDuration }}.
-          description: Check NTP. No token is issued unless a majority agrees within 500 ms.
+          description: Check NTP on that node. No token is issued unless a majority of the clocks agree within 500 ms.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#the-clocks-were-wrong
 
       - alert: KeyquorumDiskLow
@@ -174,7 +179,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The disk of {{ $labels.instance }} is almost full.
-          description: Free some space, or set a retention for audit files.
+          description: Free some space, or set a retention limit for the audit files. Otherwise logins will fail.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-disk-is-full-or-gone
 
       - alert: KeyquorumDiskSlow
@@ -183,7 +188,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The disk of {{ $labels.instance }} is slow.
-          description: One write in a hundred takes over 100 ms. Logins and logouts wait for the disks of a majority.
+          description: >-
+            More than one write in a hundred takes over 100 ms. Every login and logout waits for the disks of a majority
+            of the voters.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#what-a-node-needs
 
       - alert: KeyquorumAuditIncomplete
@@ -192,7 +199,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} cannot write its audit file, or lacks records.
-          description: Check its disk and its log, and see docs/AUDIT.md.
+          description: Check the node's disk and its log. If no node can write audit records, logins and logouts fail.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-disk-is-full-or-gone
 
   - name: keyquorum-credentials
@@ -202,8 +209,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A certificate of {{ $labels.instance }}, its CA or a client expires soon.
-          description: Renew the one that "keyquorum status" names.
+          summary: The certificate of {{ $labels.instance }}, of its CA or of one of its clients expires soon.
+          description: Run "keyquorum status" to see which certificate it is, and renew it.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-certificate-has-expired
 
       - alert: KeyquorumAPITokenExpiring
@@ -212,7 +219,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: An API token of {{ $labels.job }} expires soon.
-          description: Replace the one that "keyquorum status" names.
+          description: Run "keyquorum status" to see which API token it is, and replace it.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#status
 
       - alert: KeyquorumKeyringUnusable
@@ -221,7 +228,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} cannot reload its keyring.
-          description: Do not restart it, as it may not start again. Repair the keyring or its provider first.
+          description: >-
+            Do not restart the node, as it may not start again. First repair the keyring file, or the program that prints
+            the keyring.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#the-keyring
 
       - alert: KeyquorumMasterKeyRotationStuck
@@ -239,7 +248,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} refuses many callers ({{ $labels.kind }}).
-          description: Their credentials are wrong or expired, or this is an attack. The log has an address.
+          description: >-
+            Their credentials are wrong or expired, or this is an attack. The warning "refused" in the node's log has the
+            address of one caller.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-certificate-has-expired
 
       - alert: KeyquorumForgedTokens
@@ -249,7 +260,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} sees many tokens with a wrong signature.
           description: >-
-            They are refused. Somebody may be altering a stolen token: check the logs of your applications.
+            These tokens are refused. Somebody may be altering a stolen token, so check the logs of your applications.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-credential-leaked
 
   - name: keyquorum-gateways
@@ -260,7 +271,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Gateway {{ $labels.instance }} does not respond to Prometheus.
-          description: Its proxy cannot check requests without it. Start it again, or check its probe-listen address.
+          description: >-
+            A proxy cannot check requests without its gateway. If the gateway has stopped, start it. If it runs, check its
+            probe-listen address.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#clients-gateways-and-leases
 
       - alert: KeyquorumGatewaysGone
@@ -271,7 +284,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus no longer finds any gateway of {{ $labels.job }}.
-          description: Start them again. If they were removed on purpose, this alert ends after an hour.
+          description: Start the gateways again. If they were removed on purpose, this alert ends after an hour.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#clients-gateways-and-leases
 
       - alert: KeyquorumGatewayCertificateExpiring
@@ -280,7 +293,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The certificate of gateway {{ $labels.instance }}, or its CA, expires soon.
-          description: Renew it. With cert-manager, check why that has not done so.
+          description: Renew the certificate. If you use cert-manager, check why it has not renewed it.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#a-certificate-has-expired
 
       - alert: KeyquorumGatewayUnavailable
@@ -289,7 +302,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Gateway {{ $labels.instance }} keeps responding with 503.
-          description: It cannot verify tokens. Its /readyz and its log say why.
+          description: The gateway cannot verify tokens. Its /readyz and its log say why.
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#clients-gateways-and-leases
 
       - alert: KeyquorumGatewayRulesStale
@@ -298,5 +311,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Gateway {{ $labels.instance }} has refused a changed rule file.
-          description: It uses the previous rules, and would not start again. Check the file with "keyquorum rules".
+          description: >-
+            The gateway still uses the previous rules. Do not restart it, as it would not start with this file. Check the
+            file with "keyquorum rules --rules FILE".
           runbook_url: https://github.com/keyquorum/keyquorum/blob/main/docs/OPERATIONS.md#clients-gateways-and-leases

@@ -1,4 +1,5 @@
-# An example configuration of Prometheus: see docs/operating/monitoring.md. Each target is a probe-listen address.
+# An example configuration for Prometheus: see docs/operating/monitoring.md.
+# Each target is the probe-listen address of a node or a gateway.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -7,7 +8,7 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
-  # One job for each cluster. List all of its nodes, never a load balancer.
+  # Use one job for each cluster, with "keyquorum" in its name. List every node, not a load balancer.
   - job_name: keyquorum
     static_configs:
       - targets:
@@ -15,6 +16,7 @@ scrape_configs:
           - n2.internal:7403
           - n3.internal:7403
 
+  # The name of a job of gateways must have "gateway" after "keyquorum".
   - job_name: keyquorum-gateway
     static_configs:
       - targets:

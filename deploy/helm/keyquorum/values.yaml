@@ -1,59 +1,79 @@
-# docs/operating/kubernetes.md explains the Secrets that these pods need.
+# The values of the Keyquorum chart. The pods also need Secrets, which docs/operating/kubernetes.md shows how to create.
 
 image:
-  repository: "" # required: where you have pushed the image
-  tag: "" # default: the chart's appVersion
+  # Required: the repository to which you have pushed the image, such as registry.example/keyquorum.
+  repository: ""
+  # The tag that you have pushed. If it is empty, the chart's appVersion is used.
+  tag: ""
   pullPolicy: IfNotPresent
-  pullSecrets: [] # names of Secrets
+  # The names of Secrets with credentials for the registry.
+  pullSecrets: []
 
+# The DNS domain of your Kubernetes cluster. It is part of the host names in the nodes' certificates.
 clusterDomain: cluster.local
 
+# A Job founds (bootstraps) the Keyquorum cluster. It does so only if all nodes are empty.
 founding:
-  # When the founding Job exists: install, always or never. It founds a cluster only if all nodes are empty.
+  # When the Job is created: install (by "helm install" only), always or never.
   when: install
-  settings: [] # of the new cluster, such as issuer=shop
+  # The settings of the new cluster, such as [issuer=shop].
+  settings: []
 
 certManager:
-  # An issuer makes cert-manager write all certificates, such as {name: keyquorum-ca, kind: Issuer}.
+  # Name an issuer to have cert-manager create all certificates, such as {name: keyquorum-ca, kind: Issuer}.
   issuerRef: {}
 
 nodes:
-  replicas: 3 # with 1, "helm test" fails unless the cluster has the setting wanted-voters=1
-  args: [--audit-keep-size=2GiB] # more flags of "keyquorum serve"
+  # 1, 3, 5, 7 or 9. With 1, "helm test" fails unless the cluster has the setting wanted-voters=1.
+  replicas: 3
+  # Additional flags for "keyquorum serve". If you replace this list, keep a limit for the audit files in it.
+  args: [--audit-keep-size=2GiB]
+  # The size and the class of each node's volume. An empty class selects the default one.
   storage: 10Gi
-  storageClass: "" # default: the cluster's
+  storageClass: ""
   resources:
     requests: {cpu: 250m, memory: 1Gi}
     limits: {memory: 1Gi}
-  # DoNotSchedule makes the spread over zones strict. All machines then need a zone label.
+  # ScheduleAnyway spreads the nodes over zones where it can. DoNotSchedule insists on it, and needs a zone label on
+  # every machine.
   zoneSpread: ScheduleAnyway
-  # Whether two nodes may run on one machine. Only for trials.
+  # Whether two nodes may run on one machine. Use this only for trials.
   shareMachines: false
   nodeSelector: {}
   tolerations: []
   podAnnotations: {}
 
+# Gateways verify tokens for a proxy or an ingress controller.
 gateway:
   enabled: false
   replicas: 2
-  args: [] # more flags of "keyquorum gateway"
-  rules: [] # see docs/guides/gateway-rules.md; changes need no restart
-  roles: [verifier] # of its certificate from cert-manager; --refresh needs refresher too
+  # Additional flags for "keyquorum gateway".
+  args: []
+  # Access rules, as in docs/guides/gateway-rules.md. The gateways apply changes without a restart.
+  rules: []
+  # The roles in the gateways' certificate, if cert-manager creates it. With the flag --refresh, add refresher.
+  roles: [verifier]
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 256Mi}
 
 backup:
-  claim: "" # an existing PersistentVolumeClaim; naming one turns backups on
+  # To turn backups on, name an existing PersistentVolumeClaim. Each backup is a new file on it.
+  claim: ""
   schedule: "17 3 * * *"
 
+# A ServiceMonitor has the Prometheus Operator scrape the nodes and the gateways.
 serviceMonitor:
   enabled: false
-  labels: {} # by which your Prometheus selects it
+  # The labels by which your Prometheus selects ServiceMonitors.
+  labels: {}
 
-# Each list has the peers of a NetworkPolicy's "from". An empty list admits nobody.
+# Who may connect. Write each list like the "from" of a NetworkPolicy. An empty list admits nobody.
 networkPolicy:
   enabled: true
-  clients: [podSelector: {}] # to the nodes' API: all pods of this namespace
-  proxies: [] # to the gateway, which has no TLS and does not authenticate them
-  monitoring: [] # to the metrics
+  # Who may call the nodes. The default admits all pods of this namespace.
+  clients: [podSelector: {}]
+  # Who may call the gateways. Admit only your proxies, because a gateway has no TLS and does not authenticate callers.
+  proxies: []
+  # Who may read the metrics.
+  monitoring: []

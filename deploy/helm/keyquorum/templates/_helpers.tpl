@@ -1,7 +1,7 @@
 {{/* All objects are named after the release. A CronJob's name has 52 characters at most. */}}
 {{- define "keyquorum.name" -}}
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,38}[a-z0-9])?$" .Release.Name) -}}
-{{- fail "the release's name: use up to 40 letters, digits and dashes, with a letter first" -}}
+{{- fail "the release's name is not valid: use up to 40 letters, digits and dashes, with a letter first" -}}
 {{- end -}}
 {{ .Release.Name }}
 {{- end }}
@@ -22,7 +22,7 @@ namespace: {{ (first .).Release.Namespace | quote }}
 labels: {{- include "keyquorum.labels" (initial .) | nindent 2 }}
 {{- end }}
 
-{{/* The nodes' domain, in full: only that form is in a pod's /etc/hosts, which is never stale as DNS can be. */}}
+{{/* The nodes' fully qualified domain. Only this form is in a pod's /etc/hosts, which is always current, unlike DNS. */}}
 {{- define "keyquorum.domain" -}}
 {{ .Release.Name }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}

@@ -32,7 +32,8 @@ spec:
     - localhost # for kubectl port-forward
   {{- else }}
   usages: [digital signature, client auth]
-  # Nodes see a renewal only when the client connects again. They do not warn of certificates as short as this.
+  # Nodes see a renewed certificate only when the client connects again, so they could warn about one that was already
+  # replaced. They never warn about a certificate whose lifetime is this short.
   duration: 168h
   renewBefore: 120h
   {{- end }}

@@ -3,8 +3,8 @@
 {{- if or (eq $when "always") (and (eq $when "install") .Release.IsInstall) }}
 {{- $args := concat (list "init" "--if-all-empty" "--wait=10m") .Values.founding.settings }}
 {{- $pod := include "keyquorum.operatorPod" (dict "root" . "args" $args) }}
-# Not a hook: "helm install --wait" runs those once the pods are ready, which they are only after the founding.
-# A Job cannot be changed, so its name follows its content.
+# This Job is not a hook. "helm install --wait" runs hooks when the pods are ready, and the pods become ready only after
+# this Job has founded the cluster. A Job cannot be changed, so its name includes a hash of its content.
 apiVersion: batch/v1
 kind: Job
 metadata: {{- include "keyquorum.metadata" (list . "operator" (print "-found-" (sha256sum $pod | trunc 6))) | nindent 2 }}
