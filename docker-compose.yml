@@ -1,5 +1,5 @@
 # A cluster of three nodes and a gateway on one machine: `docker compose up --build`, or `make up`, which uses the
-# binary that this machine built. See docs/operating/cluster.md. In production, each node belongs on a machine of its own.
+# binary that this machine built. See docs/guides/docker-compose.md. In production, each node belongs on a machine of its own.
 
 x-hardened: &hardened
   image: ${KEYQUORUM_IMAGE:-keyquorum}

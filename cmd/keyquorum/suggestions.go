@@ -11,7 +11,7 @@ func (*commands) Suggestions() cli.Suggestions {
 		"renew, extend":            `To get a new access token, run "keyquorum refresh < tokens". To renew a certificate, see "keyquorum help cert".`,
 		"token, tokens":            `For users' tokens, run "keyquorum issue USER", "keyquorum verify" or "keyquorum revoke USER". For the credentials of applications, run "keyquorum api-token".`,
 		"ls, list, users, session": `To list the sessions, run "keyquorum sessions". To list the nodes, run "keyquorum status".`,
-		"restore, recover, backup restore, backup recover":              `To recover a lost cluster, start empty nodes and run "keyquorum init --from BACKUP --old-cluster-is-off". First read docs/operating/backup.md.`,
+		"restore, recover, backup restore, backup recover":              `To recover a lost cluster, start empty nodes and run "keyquorum init --from BACKUP --old-cluster-is-off". First read docs/runbooks/recover-cluster.md.`,
 		"snapshot, dump, export, backup save":                           `To back up a cluster, run "keyquorum backup create --output FILE".`,
 		"join, add, addnode, cluster join, cluster add":                 `A new node joins by itself. Create its files with "keyquorum setup DIR --if-missing --node OLD=HOST --node NEW=HOST", where OLD is a node of the cluster. Then run "keyquorum serve --config FILE" on its machine.`,
 		"leave, rm, removenode, decommission, cluster leave":            `To take a node out of the cluster, run "keyquorum remove NODE".`,

@@ -47,7 +47,7 @@ const (
 	NoExpectedKey  = "is no longer supported: leave it out. A revocation can be repeated safely" + seeDocs
 	NoRetiringKeys = "is no longer supported: leave it out. A session has at most one old key" + seeDocs
 
-	seeDocs = " (see docs/operating/upgrading.md)"
+	seeDocs = " (see docs/operating/porting.md)"
 )
 
 // Request decodes the body of an old route's request into today's request.

@@ -65,7 +65,7 @@ func (s *Session) explain(node *kong.Node) {
 		about = node.Parent
 	}
 	s.Out.Printf("  %s %s\n\n", Program, about.Tag.Get("example"))
-	s.Out.Paragraph("%s", cmp.Or(about.Help, "This is an alias from an earlier version: see docs/operating/upgrading.md."))
+	s.Out.Paragraph("%s", cmp.Or(about.Help, "This is an alias from an earlier version: see docs/operating/porting.md."))
 	var below, once, settings [][2]string
 	for _, child := range visible(about) {
 		below = append(below, [2]string{about.Name + " " + usage(child), summary(child)})
