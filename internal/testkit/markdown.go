@@ -66,7 +66,7 @@ func ReadPage(t testing.TB, name string) Page {
 }
 
 // element matches a fenced block (groups 1 to 3), an indented block after an empty line (4), or a heading (5).
-var element = regexp.MustCompile("(?m)^( *)```(\\w*).*\n((?s).*?)^ *```$|^\n((?: {4}.*\n)+)|^#{1,6} +(.+)$")
+var element = regexp.MustCompile("(?m)^(?:( *)```(\\w*).*\n((?:.*\n)*?) *```$|\n((?: {4}.*\n)+)|#{1,6} +(.+))")
 
 // ParsePage splits Markdown into its prose, headings and code blocks.
 func ParsePage(name, text string) Page {

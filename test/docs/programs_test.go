@@ -84,13 +84,14 @@ func hasKey(file string, keys []string, message string) error {
 		return err
 	}
 	for _, key := range keys {
-		object, found := value.(map[string]any)
+		object, _ := value.(map[string]any)
 		if len(object) == 0 { // the file leaves the keys to its user
 			return nil
 		}
-		if value, found = object[key]; !found {
+		if _, found := object[key]; !found {
 			return fmt.Errorf("%s has %s", file, message)
 		}
+		value = object[key]
 	}
 	return nil
 }
