@@ -131,7 +131,7 @@ func TestAuditVerifyNamesTheFirstWrongRecord(t *testing.T) {
 	wants(t, sh.must(0, "audit", "verify", whole, "--json").out, `{"good":true,"first":1,"last":8,"head":"`+head+`"}`)
 
 	rewritten := filesOf(t, history(5))
-	wants(t, sh.must(1, "audit", "verify", rewritten).out, "bad: audit record 5 is not the one that a majority of the members has", "  next  ")
+	wants(t, sh.must(1, "audit", "verify", rewritten).out, "bad: audit record 5 differs from the record that a majority of the members has", "  next  ")
 	wants(t, sh.must(1, "audit", "verify", rewritten, "--json").out, `{"good":false,"first":1,"last":8,"record":5,"fault":"audit record 5 `)
 }
 
@@ -165,7 +165,7 @@ func TestAuditVerifyAgainstAHeadThatTheOperatorKept(t *testing.T) {
 	files, other, alone := filesOf(t, history(9)), filesOf(t, history(3)), at(t, nobody())
 	kept := "--head=6:" + history(9)[5].Hash.String()
 	wants(t, alone.must(0, "audit", "verify", files, kept).out, "good: audit records 1 to 8\n")
-	wants(t, alone.must(1, "audit", "verify", other, kept).out, "bad: audit record 6 has another hash than the one that you kept")
+	wants(t, alone.must(1, "audit", "verify", other, kept).out, "bad: audit record 6 does not have the hash in --head")
 	for _, bad := range []string{"6", "x:00", "6:00", "0:" + history(9)[5].Hash.String()} {
 		wants(t, alone.must(2, "audit", "verify", files, "--head", bad).errors, "--head: ")
 	}

@@ -180,6 +180,7 @@ func TestHelp(t *testing.T) {
 		t.Errorf("without a command, %d commands are listed, want 7:\n%s%s", got, brief.out, brief.errors)
 	}
 	wants(t, all.out, "\n  issue USER ", "\n  keyring [init|rotate|drop] ", "\n  settings [NAME=VALUE ...] ", "\n  verify [TOKEN] ")
+	wants(t, all.out, "/usr/share/doc/keyquorum/docs")
 	for _, line := range []string{"--help", "-h"} {
 		if got := sh.must(0, line); got != all {
 			t.Errorf("%s prints\n%s", line, got.out)

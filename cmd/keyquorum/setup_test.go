@@ -157,7 +157,7 @@ func TestSetupAddsAndReplacesNodes(t *testing.T) {
 	setup(0, "--node", "n1=10.0.0.1", "--node", "n2=10.0.0.2", "--node", "n3=10.0.0.3")
 	wants(t, setup(1, "--node", "n4=10.0.0.4").errors, dir+" already has files, and none was changed", "--if-missing")
 
-	wants(t, setup(1, "--if-missing", "--node", "n4=10.0.0.4").errors, "for the new nodes to find it")
+	wants(t, setup(1, "--if-missing", "--node", "n4=10.0.0.4").errors, "so that the new nodes can find the cluster")
 	out := setup(0, "--if-missing", "--node", "n1=10.0.0.1", "--node", "n4=10.0.0.4").out
 	wants(t, out, dir+"/n4  to 10.0.0.4", dir+"/operator/client.yaml", os.Args[0]+" status --config "+dir)
 	if strings.Contains(out, " init ") || strings.Contains(out, dir+"/n1") {

@@ -143,7 +143,7 @@ func TestAnInterruptEndsTheWaitForStdin(t *testing.T) {
 		if code := runWith(ctx, strings.Fields(line), stdin, io.Discard, &told, env); code != 3 {
 			t.Errorf("%s: exit %d", line, code)
 		}
-		wants(t, told.String(), "given up while reading")
+		wants(t, told.String(), "interrupted while reading the input")
 		close(stdin.never)
 	}
 }

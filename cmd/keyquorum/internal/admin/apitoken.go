@@ -19,20 +19,20 @@ import (
 // APIToken has the commands for API tokens.
 type APIToken struct {
 	Show   apiTokensCommand      `cmd:"" name:" " default:"withargs" hidden:""`
-	Create apiTokenCreateCommand `cmd:"" example:"api-token create --role issuer,verifier --ttl 90d --name shop" help:"Make an API token, and print only it. It is not shown again. Whoever has it can do what its roles allow."`
-	Revoke apiTokenRevokeCommand `cmd:"" example:"api-token revoke 7k2mvq4hzt5wbxca" help:"Revoke an API token. When it returns, no node accepts the token."`
+	Create apiTokenCreateCommand `cmd:"" example:"api-token create --role issuer,verifier --ttl 90d --name shop" help:"Create an API token, and print it. It is never shown again. Whoever has it can do what its roles allow."`
+	Revoke apiTokenRevokeCommand `cmd:"" example:"api-token revoke 7k2mvq4hzt5wbxca" help:"Revoke an API token. Once the command has succeeded, no node accepts it."`
 }
 
 type apiTokenCreateCommand struct {
-	Role []string      `required:"" percall:"" oneof:"verifier,issuer,refresher,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"What it can do: verifier, issuer, refresher, revoker, viewer, operator, auditor."`
-	TTL  time.Duration `name:"ttl" required:"" percall:"" min:"1s" never:"" placeholder:"90d" help:"How long it is valid, or never if it does not expire."`
-	Name string        `percall:"" placeholder:"NAME" help:"What it is for."`
+	Role []string      `required:"" percall:"" oneof:"verifier,issuer,refresher,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"Its roles, comma-separated: verifier, issuer, refresher, revoker, viewer, operator, auditor."`
+	TTL  time.Duration `name:"ttl" required:"" percall:"" min:"1s" never:"" placeholder:"90d" help:"How long it is valid. Write \"never\" for a token that does not expire."`
+	Name string        `percall:"" placeholder:"NAME" help:"A name that reminds you what it is for."`
 
-	User       []string       `percall:"" sep:"none" placeholder:"USER" help:"Only for this user. Can be repeated."`
-	UserPrefix []string       `percall:"" sep:"none" placeholder:"TEXT" help:"Only for users whose names begin like this. Can be repeated."`
-	Audience   []string       `percall:"" sep:"none" placeholder:"NAME" help:"Only to issue tokens for this audience. Can be repeated."`
+	User       []string       `percall:"" sep:"none" placeholder:"USER" help:"Limit it to this user. Can be repeated."`
+	UserPrefix []string       `percall:"" sep:"none" placeholder:"TEXT" help:"Limit it to users whose names begin with this text. Can be repeated."`
+	Audience   []string       `percall:"" sep:"none" placeholder:"NAME" help:"Let it issue tokens only for this audience. Can be repeated."`
 	MaxTTL     *time.Duration `name:"max-ttl" percall:"" min:"1s" placeholder:"15m" help:"The longest lifetime of the tokens that it issues."`
-	MaxSession *time.Duration `percall:"" min:"1s" placeholder:"30d" help:"The longest session with a refresh token that it begins. With --max-ttl and without this, it begins none."`
+	MaxSession *time.Duration `percall:"" min:"1s" placeholder:"30d" help:"The longest session with a refresh token that it may start. If you set --max-ttl but not this, it cannot issue refresh tokens."`
 
 	cli.Cluster
 }
@@ -112,8 +112,8 @@ func limitsOf(l *v1.APIToken_Limits) string {
 }
 
 type apiTokenRevokeCommand struct {
-	ID      string `arg:"" help:"The part of the token between kq_ and the next _, or the whole token."`
-	AndMade bool   `percall:"" help:"Also revoke the API tokens that were made with it, and with those."`
+	ID      string `arg:"" help:"The API token's id, which is the part between kq_ and the next _. The whole token works too."`
+	AndMade bool   `percall:"" help:"Also revoke the API tokens that were created with it, directly or through other API tokens."`
 
 	cli.Cluster
 }

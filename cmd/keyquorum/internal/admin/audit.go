@@ -14,7 +14,7 @@ import (
 // Audit has the commands for the audit log.
 type Audit struct {
 	Show   AuditRecords       `cmd:"" name:" " default:"withargs" hidden:""`
-	Verify auditVerifyCommand `cmd:"" example:"audit verify cluster/n1/data/audit" help:"Check a node's audit files. Their records must be one chain of hashes, and a majority of the nodes must have the last one too. The exit code is 0 if all is good, 1 if not, and 3 if no majority answers."`
+	Verify auditVerifyCommand `cmd:"" example:"audit verify cluster/n1/data/audit" help:"Check a node's audit files. Their records must form an unbroken chain of hashes, and a majority of the members must have the same last record. The exit code is 0 if the files are intact, 1 if not, and 3 if no majority answers."`
 }
 
 // AuditRecords prints audit records.

@@ -56,7 +56,7 @@ func (f *AuditFilter) First(ctx context.Context, client *rpcclient.Client, last 
 func ParseAuditKind(text string) (audit.Kind, error) {
 	kind := audit.Kind(strings.ToUpper(strings.ReplaceAll(strings.TrimSpace(text), "-", "_")))
 	if slices.Contains([]audit.Reason{audit.RefreshReused, audit.Idle, audit.MaxAge}, audit.Reason(kind)) {
-		return "", fmt.Errorf("%s is a reason: look for it in the records of --kind %s", kind, audit.SessionEnded)
+		return "", fmt.Errorf("%s is not a kind of record, but a reason why a session ended: look for it in the records of --kind %s", kind, audit.SessionEnded)
 	}
 	if !slices.Contains(audit.Kinds(), kind) {
 		return "", fmt.Errorf("%q is none of %v", text, audit.Kinds())

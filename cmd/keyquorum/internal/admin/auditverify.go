@@ -20,9 +20,9 @@ import (
 )
 
 type auditVerifyCommand struct {
-	Files   []string `arg:"" name:"file" help:"All audit files of a node, or their folder: audit in its data directory."`
-	Head    string   `percall:"" placeholder:"RECORD:HASH" help:"Compare with a head that an earlier check printed, not with the nodes."`
-	Partial bool     `percall:"" help:"Accept that the oldest records are missing, as after retention has deleted them."`
+	Files   []string `arg:"" name:"file" help:"The folder \"audit\" in a node's data directory, or all files in it."`
+	Head    string   `percall:"" placeholder:"RECORD:HASH" help:"Do not ask the nodes. Compare the files with the head (last record and hash) that an earlier check printed."`
+	Partial bool     `percall:"" help:"Accept that the oldest records are missing. Use it if the node deletes old audit files."`
 
 	cli.Cluster
 }
@@ -81,9 +81,9 @@ func (c *auditVerifyCommand) compareKept(ctx context.Context) (*auditfile.Chain,
 	case err != nil:
 		return nil, err
 	case head.Sequence < chain.Before.Sequence:
-		return nil, cli.Usagef("--head: the files begin with record %d, after the one that you kept", chain.Before.Sequence+1)
+		return nil, cli.Usagef("--head: the files begin with record %d, which comes after the record in --head", chain.Before.Sequence+1)
 	case head.Sequence <= chain.Last() && chain.Head(head.Sequence) != head:
-		return chain, &auditFault{head.Sequence, fmt.Sprintf("audit record %d has another hash than the one that you kept: it or an earlier one was changed", head.Sequence)}
+		return chain, &auditFault{head.Sequence, fmt.Sprintf("audit record %d does not have the hash in --head: it or an earlier record was changed", head.Sequence)}
 	}
 	return chain, checkEnd(chain, head.Sequence)
 }
@@ -115,7 +115,7 @@ func (c *auditVerifyCommand) compareMembers(ctx context.Context) (*auditfile.Cha
 	case err != nil:
 		return nil, err
 	case wrong > 0:
-		return chain, &auditFault{wrong, fmt.Sprintf("audit record %d is not the one that a majority of the members has", wrong)}
+		return chain, &auditFault{wrong, fmt.Sprintf("audit record %d differs from the record that a majority of the members has", wrong)}
 	}
 	return chain, checkEnd(chain, head.GetSequence())
 }
@@ -216,7 +216,7 @@ func hashAt(ctx context.Context, node *rpcclient.Client, sequence uint64) (strin
 	if first := page.GetRecords()[0]; first.GetSequence() == sequence {
 		return first.GetHash(), nil
 	}
-	return "", errors.New("it has only later records")
+	return "", errors.New("it has deleted this record, or never had it")
 }
 
 // auditAnswer is the result of a check, as --json prints it.

@@ -20,13 +20,13 @@ import (
 
 // Backup has the commands for backups.
 type Backup struct {
-	Create backupCreateCommand `cmd:"" example:"backup create --output keyquorum.backup" help:"Back up a running cluster or a stopped node. The backup has the settings, API token hashes and audit head, but not the keyring, which a recovery needs too."`
+	Create backupCreateCommand `cmd:"" example:"backup create --output keyquorum.backup" help:"Back up a running cluster or a stopped node. The backup has the settings, the hashes of the API tokens, and the hash of the last audit record. It does not have the keyring: keep a copy of that too, because a recovery needs both."`
 	Show   backupShowCommand   `cmd:"" example:"backup show keyquorum.backup" help:"Check a backup and show what it contains."`
 }
 
 type backupCreateCommand struct {
 	Output       string `percall:"" nonempty:"" placeholder:"FILE" help:"The file to write. Default: standard output."`
-	DataDir      string `percall:"" nonempty:"" placeholder:"DIR" help:"Read this stopped node; nothing in it changes."`
+	DataDir      string `percall:"" nonempty:"" placeholder:"DIR" help:"Read the data directory of a stopped node, instead of asking the cluster. Nothing in it is changed."`
 	Keyring      string `placeholder:"KEYRING" help:"The node's keyring. Required with --data-dir."`
 	WithSessions bool   `percall:"" help:"Include the sessions. Needs --data-dir."`
 

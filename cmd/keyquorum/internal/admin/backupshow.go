@@ -16,7 +16,7 @@ import (
 
 type backupShowCommand struct {
 	File    string `arg:"" help:"The backup, or - for standard input."`
-	Keyring string `placeholder:"KEYRING" help:"Also authenticate the backup with this keyring."`
+	Keyring string `placeholder:"KEYRING" help:"Also check with this keyring that nobody has changed the backup."`
 
 	cli.Format
 }
@@ -51,7 +51,7 @@ func (c *backupShowCommand) Run(ctx context.Context, s *cli.Session) error {
 			out.Printf("\nIt has no API tokens.\n")
 			return
 		}
-		out.Printf("\nAPI tokens, of which a recovery keeps only those in --keep-api-token:\n")
+		out.Printf("\nAPI tokens. A recovery keeps only those that you name with --keep-api-token:\n")
 		PrintAPITokens(out, tokens)
 	})
 }
@@ -123,10 +123,10 @@ func (b backupSummary) print(out *cli.Printer) {
 		{"audit head", b.AuditHash},
 	})
 	if b.CompleteBefore.Unix() == 0 {
-		out.Paragraph("It is unknown which log-outs are missing: the log has no time, or one that is ahead of a " +
+		out.Paragraph("It is unknown which logouts the backup lacks, because the log has no time, or its time is ahead of a " +
 			"later clock reading. Check the clock of the machine that created the backup, or use another node.")
 		return
 	}
-	out.Paragraph("Every log-out and revocation confirmed before %s is in the backup. Later ones may be missing.",
+	out.Paragraph("Every logout and revocation confirmed before %s is in the backup. Later ones may be missing.",
 		cli.Time(b.CompleteBefore))
 }

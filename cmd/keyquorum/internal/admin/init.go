@@ -14,9 +14,9 @@ import (
 
 // Init founds a cluster, empty or from a backup.
 type Init struct {
-	Wait time.Duration `percall:"" min:"0s" placeholder:"30s" help:"Wait up to this long until the nodes have started, joined, and vote. Until then, the cluster is lost if its first node is lost."`
+	Wait time.Duration `percall:"" min:"0s" placeholder:"30s" help:"Wait up to this long for the nodes to start, join and become voters. Until they vote, losing the first node means losing the cluster."`
 
-	IfAllEmpty bool `percall:"" help:"Found a cluster only if every node in --addr answers and has no data. For scripts that can run again."`
+	IfAllEmpty bool `percall:"" help:"Found a cluster only if every node in --addr answers and has no data. Use it in scripts that may run more than once."`
 
 	recoveryFlags
 	SettingsArgs

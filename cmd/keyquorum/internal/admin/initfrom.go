@@ -23,10 +23,10 @@ import (
 // recoveryFlags make init found the cluster from a backup.
 type recoveryFlags struct {
 	From            string   `percall:"" nonempty:"" placeholder:"FILE" help:"Recover a lost cluster from this backup."`
-	OldClusterIsOff bool     `percall:"" help:"Confirm that all its nodes are stopped."`
-	KeepAPIToken    []string `percall:"" nonempty:"" name:"keep-api-token" placeholder:"ID" help:"API tokens that stay valid. Default: none."`
-	KeepSessions    bool     `percall:"" help:"Keep users logged in."`
-	AcceptLossAfter string   `percall:"" nonempty:"" placeholder:"TIME" help:"Accept that this can undo logouts after the time that \"backup show\" prints."`
+	OldClusterIsOff bool     `percall:"" help:"With --from: confirm that all nodes of the old cluster are stopped."`
+	KeepAPIToken    []string `percall:"" nonempty:"" name:"keep-api-token" placeholder:"ID" help:"With --from: the ids of the API tokens that stay valid, comma-separated. Default: none."`
+	KeepSessions    bool     `percall:"" help:"With --from: keep users logged in. Needs --accept-loss-after."`
+	AcceptLossAfter string   `percall:"" nonempty:"" placeholder:"TIME" help:"With --keep-sessions: the time that \"keyquorum backup show\" prints. You accept that logouts after this time may be undone."`
 
 	lossAfter *timestamppb.Timestamp
 }

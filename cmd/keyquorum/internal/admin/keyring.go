@@ -14,14 +14,14 @@ import (
 // Keyring has the commands for the master keyring.
 type Keyring struct {
 	Show   MasterKeys           `cmd:"" name:" " default:"withargs" hidden:""`
-	Init   keyringInitCommand   `cmd:"" example:"keyring init keyring" help:"Make the master keyring of a new cluster. Each node needs a copy. If it is lost, all keys are lost."`
-	Rotate keyringRotateCommand `cmd:"" example:"keyring rotate cluster/root/keyring --wait" help:"Add a new master key. Then copy the file to each node, which loads it by itself. Once all have the key, all sessions' keys are sealed again under it."`
-	Drop   keyringDropCommand   `cmd:"" example:"keyring drop cluster/root/keyring --master-key 2779471905" help:"Stop using a master key. It is removed from the cluster and from the file; then copy the file to each node. This is refused while a session's key is sealed under it. Older copies of the file can still decrypt old logs and backups."`
+	Init   keyringInitCommand   `cmd:"" example:"keyring init keyring" help:"Create the master keyring of a new cluster. Each node needs a copy. If it is lost, all keys are lost."`
+	Rotate keyringRotateCommand `cmd:"" example:"keyring rotate cluster/root/keyring --wait" help:"Add a new master key. Then copy the file to each node, which loads it by itself. Once all nodes have the new key, the cluster encrypts all signing keys again with it."`
+	Drop   keyringDropCommand   `cmd:"" example:"keyring drop cluster/root/keyring --master-key 2779471905" help:"Stop using a master key. It is removed from the cluster and from the file; then copy the file to each node. This is refused while a signing key is still encrypted with it. Older copies of the file can still decrypt old logs and backups."`
 }
 
 type keyringInitCommand struct {
-	File      string `arg:"" help:"The file to make."`
-	IfMissing bool   `percall:"" help:"Keep an existing keyring."`
+	File      string `arg:"" help:"The file to create."`
+	IfMissing bool   `percall:"" help:"If the file already has a keyring, keep it and succeed."`
 
 	cli.Format
 }

@@ -12,7 +12,7 @@ import (
 
 type keyringRotateCommand struct {
 	Keyring string `arg:"" help:"The keyring's file."`
-	Wait    bool   `percall:"" help:"Show the progress until all keys are sealed under the new master key."`
+	Wait    bool   `percall:"" help:"Wait, and show the progress, until all signing keys are encrypted with the new master key."`
 
 	cli.Cluster
 }

@@ -15,7 +15,7 @@ import (
 
 // MasterKeys shows the master keys, and the next step of a rotation.
 type MasterKeys struct {
-	Keyring string `arg:"" optional:"" help:"A keyring to compare with."`
+	Keyring string `arg:"" optional:"" help:"A keyring file, to see which of the master keys it has."`
 
 	cli.Cluster
 }

@@ -9,7 +9,7 @@ import (
 
 // Remove removes a node from the cluster.
 type Remove struct {
-	Node string `arg:"" help:"Its name or id."`
+	Node string `arg:"" help:"The node's name or id."`
 
 	cli.Cluster
 }

@@ -13,6 +13,6 @@ func (c *SetTime) Run(ctx context.Context, s *cli.Session) error {
 	res, err := c.Client.SetTime(ctx)
 	return s.Answer(res, err, func(out *cli.Printer) {
 		out.Printf("The time is set back from %s to %s.\n", cli.Stamp(res.GetFrom()), cli.Stamp(res.GetTo()))
-		out.Printf("Tokens are issued again in some seconds: see \"keyquorum status\".\n")
+		out.Printf("Tokens can be issued again in a few seconds: see \"keyquorum status\".\n")
 	})
 }

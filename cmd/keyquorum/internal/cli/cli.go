@@ -122,7 +122,7 @@ func (s *Session) Run(ctx context.Context, commands any, args []string) int {
 // globals are the flags that every command has.
 type globals struct {
 	Help   bool   `short:"h" percall:"" help:"Explain the command."`
-	Config string `placeholder:"FILE" help:"The file: YAML, with the flags' names."`
+	Config string `placeholder:"FILE" help:"A settings file in YAML. Its keys are the names of these flags, without the leading dashes."`
 }
 
 // Parse reads the arguments and the settings into one of the commands. It returns the command's name with those of its parents. The
@@ -214,7 +214,7 @@ func (s *Session) configure(settings *settings, kctx *kong.Context) (Command, er
 
 // Format is the flag of all commands that have an answer.
 type Format struct {
-	JSON bool `name:"json" help:"Print JSON, one object a line."`
+	JSON bool `name:"json" help:"Print JSON, one object per line."`
 }
 
 func (f *Format) asJSON() bool { return f.JSON }

@@ -19,10 +19,10 @@ const apiTokenEnv = envPrefix + "API_TOKEN"
 
 // Connection has the flags for the connection to the nodes.
 type Connection struct {
-	Addr    []string      `form:"node" default:"127.0.0.1:7400" placeholder:"HOST:PORT" help:"Nodes to ask, in this order."`
-	Timeout time.Duration `min:"1ms" placeholder:"10s" help:"Time limit for a call, including retries. Default: 10s; revoke: 30s."`
+	Addr    []string      `form:"node" default:"127.0.0.1:7400" placeholder:"HOST:PORT" help:"The addresses of the nodes to ask, comma-separated. They are tried in this order."`
+	Timeout time.Duration `min:"1ms" placeholder:"10s" help:"Time limit for a call, including retries. Default: 10s, or 30s for revocations."`
 
-	TLSCA        string `name:"tls-ca" placeholder:"FILE" help:"The CAs of the nodes' certificates. Turns on TLS."`
+	TLSCA        string `name:"tls-ca" placeholder:"FILE" help:"The certificates of the CAs that sign those of the nodes. Setting it turns on TLS."`
 	TLSCert      string `name:"tls-cert" and:"cert" placeholder:"FILE" help:"The client certificate."`
 	TLSKey       string `name:"tls-key" and:"cert" placeholder:"FILE" help:"The client certificate's private key."`
 	APITokenFile string `name:"api-token-file" placeholder:"FILE" help:"A file with the API token. Or set KEYQUORUM_API_TOKEN."`

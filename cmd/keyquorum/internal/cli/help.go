@@ -10,7 +10,7 @@ import (
 
 // overview lists the commands by group. If the user has typed nothing, it lists only the first group.
 func (s *Session) overview(all bool) {
-	s.Out.Paragraph("Keyquorum issues tokens for users, and verifies them on any node of a cluster. Each session has a key of its own, so that it can be revoked.")
+	s.Out.Paragraph("Keyquorum issues tokens for users, and verifies them on any node of a cluster. Each session has its own signing key, so a logout ends its tokens everywhere.")
 	var group *kong.Group
 	for _, node := range s.app.Model.Children {
 		if group == nil || node.Group.Key != group.Key {
@@ -27,6 +27,9 @@ func (s *Session) overview(all bool) {
 		s.Out.Printf("%s help lists all commands.\n", Program)
 	}
 	s.Out.Printf("%s help COMMAND explains one.\n", Program)
+	if all {
+		s.Out.Paragraph("Messages name pages of the manual, such as docs/README.md. The deb and rpm packages install it in /usr/share/doc/keyquorum/docs.")
+	}
 }
 
 // summary returns the first sentence of a command's help.
@@ -65,7 +68,7 @@ func (s *Session) explain(node *kong.Node) {
 		about = node.Parent
 	}
 	s.Out.Printf("  %s %s\n\n", Program, about.Tag.Get("example"))
-	s.Out.Paragraph("%s", cmp.Or(about.Help, "This is an alias from an earlier version: see docs/operating/porting.md."))
+	s.Out.Paragraph("%s", cmp.Or(about.Help, "This command line of release 0.0.1 still works. For its replacement, see docs/operating/porting.md."))
 	var below, once, settings [][2]string
 	for _, child := range visible(about) {
 		below = append(below, [2]string{about.Name + " " + usage(child), summary(child)})
@@ -98,7 +101,7 @@ func (s *Session) explain(node *kong.Node) {
 			s.Out.entries(entries)
 		}
 	}
-	s.Out.Printf("\nAlso as variables, such as %s, or in a file:\n", example)
+	s.Out.Printf("\nThese flags can also come from variables, such as %s,\nor from a settings file:\n", example)
 	s.Out.entries(settings)
 }
 

@@ -138,7 +138,7 @@ func (s *Session) Read(ctx context.Context, what, path string) ([]byte, error) {
 		}
 		return r.data, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("given up while reading: %w", ctx.Err())
+		return nil, fmt.Errorf("interrupted while reading the input: %w", ctx.Err())
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 // Command is "keyquorum console".
 type Command struct {
-	Listen string `percall:"" form:"hostport" default:"127.0.0.1:0" placeholder:"HOST:PORT" help:"A loopback address. Port 0 for any free port."`
+	Listen string `percall:"" form:"hostport" default:"127.0.0.1:0" placeholder:"HOST:PORT" help:"The loopback address to listen at. Port 0 picks a free port."`
 	cli.Cluster
 }
 

@@ -67,7 +67,7 @@ func Listen(address string, c *cli.Cluster) (*Console, error) {
 		monitor: newMonitor(config{c, cmp.Or(c.Timeout, 2*admin.MemberTimeout)}),
 		certificates: append(
 			expiriesIn(c.TLSCert, "Your certificate", `Renew it with "keyquorum cert".`),
-			expiriesIn(c.TLSCA, "CA", "Change the CA: see docs/operating/access.md.")...),
+			expiriesIn(c.TLSCA, "CA", "Change the CA: see docs/operating/change-ca.md.")...),
 	}, nil
 }
 

@@ -56,7 +56,7 @@ func (c *Console) overview(v *visit) {
 		HoldersProblem: problemOf(s.statusErr, "The list of lease holders", identity.Operator),
 	}
 	if len(s.samples) == 0 {
-		page.PlotsProblem = problemOf(s.activityErr, "Plotting", identity.Operator)
+		page.PlotsProblem = problemOf(s.activityErr, "Drawing the plots", identity.Operator)
 	}
 	for _, n := range s.nodes {
 		holders := n.Status.GetLeaseHolders()

@@ -24,7 +24,7 @@ var tokenLike = regexp.MustCompile(`eyJ[\w-]{10,}\.[\w-]+\.|kqr?_[\w-]{40,}`)
 // refuseTokens returns a message if a field that pages and URLs repeat has a token.
 func refuseTokens(fields ...string) *note {
 	if slices.ContainsFunc(fields, tokenLike.MatchString) {
-		return &note{Warning, "That looks like a token. Paste it under Token, which keeps it out of URLs and pages."}
+		return &note{Warning, "That looks like a token. Paste it on the page Token, which keeps it out of URLs and pages."}
 	}
 	return nil
 }
@@ -62,10 +62,10 @@ func (c *Console) explainToken(v *visit) {
 	content, isAccess := token.ReadUnverified(raw)
 	switch {
 	case raw == "":
-		page.Problem = &note{Warning, "Token: paste one."}
+		page.Problem = &note{Warning, "Paste a token into the field."}
 	case isAPIToken:
 		page.Verdict, page.Level = "An API token", Unknown
-		page.Why = "It identifies an application, not a user. Expiry lists all API tokens."
+		page.Why = "It identifies an application, not a user. The page Expiry lists all API tokens."
 	case isRefresh:
 		page.explainRefresh(v, refresh)
 	case isAccess:
@@ -81,7 +81,7 @@ func (c *Console) explainToken(v *visit) {
 // explainRefresh only looks for the session: to verify a refresh token is to spend it.
 func (p *tokenPage) explainRefresh(v *visit, refresh token.Refresh) {
 	p.User, p.Session, p.Verdict, p.Level = refresh.User, refresh.Session, "A refresh token", Unknown
-	p.Why = "The console does not try it, as that could end its session."
+	p.Why = "The console does not verify it, because using a refresh token can end its session."
 	all, stale, err := sessionsOf(v.r.Context(), v.cluster, p.User)
 	if p.Problem = problemOf(err, "Looking for its session", identity.Viewer); err != nil {
 		return

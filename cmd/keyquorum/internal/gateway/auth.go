@@ -83,7 +83,7 @@ func (g *Gateway) admit(w http.ResponseWriter, r *http.Request, set *rules.Set, 
 	} else if err != nil {
 		g.reject(w, errors.New("the token's claims cannot be read"))
 	} else if name := forged(set.Headers, r.Header, identity); name != "" {
-		g.reject(w, errors.New("the request says by itself who the user is, in "+name))
+		g.reject(w, errors.New("the request has a header that only the gateway may set: "+name))
 	} else {
 		maps.Copy(w.Header(), identity)
 		w.WriteHeader(http.StatusOK)

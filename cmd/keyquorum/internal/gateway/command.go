@@ -22,25 +22,25 @@ import (
 
 // Command verifies tokens for proxies and frameworks.
 type Command struct {
-	Listen               string `default:"127.0.0.1:7480" placeholder:"ADDRESS" help:"A loopback address, or unix:PATH for a socket."`
+	Listen               string `default:"127.0.0.1:7480" placeholder:"ADDRESS" help:"The loopback address to listen at, or unix:PATH for a Unix socket."`
 	ListenBeyondLoopback bool   `help:"Allow any --listen address. There is no TLS: whoever can read or change the traffic can act as any user."`
-	ProbeListen          string `form:"hostport" unless:"data-dir" placeholder:"HOST:PORT" help:"Another address, for /livez, /readyz and /metrics only."`
+	ProbeListen          string `form:"hostport" unless:"data-dir" placeholder:"HOST:PORT" help:"A second address to listen at, which serves only /livez, /readyz and /metrics."`
 
 	RuleFlags
 
-	URLFrom    string   `name:"url-from" oneof:"path,x-forwarded-uri,x-original-url" placeholder:"SOURCE" help:"Where the proxy puts the URL: path, x-forwarded-uri or x-original-url. Public and optional pages need it."`
-	MethodFrom string   `oneof:"request,x-forwarded-method,x-original-method" placeholder:"SOURCE" help:"Where the proxy puts the method: request, x-forwarded-method or x-original-method. Rules with methods need it."`
+	URLFrom    string   `name:"url-from" oneof:"path,x-forwarded-uri,x-original-url" placeholder:"SOURCE" help:"Where the proxy sends the URL of the requested page: path, x-forwarded-uri or x-original-url. Rules with public or optional access need it."`
+	MethodFrom string   `oneof:"request,x-forwarded-method,x-original-method" placeholder:"SOURCE" help:"Where the proxy sends the method of the request: request, x-forwarded-method or x-original-method. Rules with methods need it."`
 	CORSOrigin []string `name:"cors-origin" placeholder:"ORIGIN" help:"A site whose scripts may send requests as the user, such as https://app.example.com. Can be repeated."`
 
 	CookieDomain   string `placeholder:"DOMAIN" help:"The cookie's Domain, if subdomains share it."`
 	CookiePath     string `placeholder:"PATH" help:"The cookie's Path, if it is not /."`
 	CookieSameSite string `default:"lax" oneof:"lax,strict,none" placeholder:"MODE" help:"The cookie's SameSite: lax, strict or none."`
 
-	Refresh       bool `help:"Refresh cookies at /auth, and tokens at /token. Needs the role refresher."`
-	PublicRefresh bool `help:"Like --refresh, and /token and /revoke take refresh tokens without a password."`
-	MaxWatches    int  `default:"10000" placeholder:"N" help:"How many requests to /watch can be open."`
+	Refresh       bool `help:"Use refresh tokens to get new access tokens: for cookies at /auth, and for other callers at /token. Needs the role refresher."`
+	PublicRefresh bool `help:"Turn on --refresh, and let /token and /revoke accept refresh tokens without the password in --secret-file."`
+	MaxWatches    int  `default:"10000" placeholder:"N" help:"How many requests to /watch can be open at the same time."`
 
-	SecretFile  string `placeholder:"FILE" help:"A password for the callers of /introspect, /revoke and /token, which are off without it."`
+	SecretFile  string `placeholder:"FILE" help:"A file with the password that callers of /introspect, /revoke and /token must send. Without it, these endpoints are off, except as --public-refresh allows."`
 	OAuthIssuer string `name:"oauth-issuer" placeholder:"URL" help:"The gateway's URL in its OAuth metadata, if callers reach it through a proxy."`
 	Region      string `placeholder:"NAME" help:"The gateway's region. Nodes there are preferred."`
 

@@ -38,7 +38,7 @@ func (g *Gateway) serveOAuth(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case len(g.cfg.Secret) == 0 && !public:
-		http.Error(w, "this needs a secret for its callers: see --secret-file", http.StatusNotFound)
+		http.Error(w, "this endpoint is off: to turn it on, start the gateway with --secret-file", http.StatusNotFound)
 	case r.URL.Path == metadataPath:
 		g.describe(w, r)
 	case r.Method != http.MethodPost:
@@ -163,7 +163,7 @@ func (g *Gateway) introspect(w http.ResponseWriter, r *http.Request) {
 func (g *Gateway) requestedClient(w http.ResponseWriter, r *http.Request, form url.Values) (*client.Client, bool) {
 	realm, ok := g.requestedRealm(form)
 	if !ok {
-		oauthError(w, http.StatusBadRequest, "invalid_request", "audience: send one that --audience or a rule names")
+		oauthError(w, http.StatusBadRequest, "invalid_request", "audience: must be one that the gateway knows from --audience or from a rule")
 		return nil, false
 	}
 	kq, err := g.clients.get(realm)

@@ -10,10 +10,10 @@ import (
 func (g *Gateway) use(set *rules.Set) error {
 	for _, r := range set.Rules {
 		if r.Access.IsOpen() && g.cfg.URLFrom == "" {
-			return fmt.Errorf("%s: access: %s needs --url-from, so that clients cannot name the page", r.Name, r.Access)
+			return fmt.Errorf("%s: access: %s needs --url-from, because otherwise a client could choose which rule applies by sending its own URL header", r.Name, r.Access)
 		}
 		if len(r.Methods) > 0 && g.cfg.MethodFrom == "" {
-			return fmt.Errorf("%s: methods: needs --method-from, so that clients cannot name the method", r.Name)
+			return fmt.Errorf("%s: methods: needs --method-from, because otherwise a client could choose which rule applies by sending its own method header", r.Name)
 		}
 		if _, err := g.clients.get(r.Or(g.realm)); err != nil {
 			return fmt.Errorf("%s: %w", r.Name, err)

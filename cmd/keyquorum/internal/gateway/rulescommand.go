@@ -36,7 +36,7 @@ func (f *RuleFlags) loadRules() (faults []string) {
 
 // RulesCommand checks rule files and explains them, without a gateway or a cluster.
 type RulesCommand struct {
-	URL    string `arg:"" optional:"" help:"A URL, or a path if no rule has a host. Without it, all rules are listed."`
+	URL    string `arg:"" optional:"" help:"The URL to look up. A path is enough if no rule names a host. Leave it out to list all rules."`
 	Method string `default:"GET" percall:"" placeholder:"METHOD" help:"The method of the request."`
 
 	RuleFlags

@@ -53,7 +53,7 @@ func (c *oldNewCA) Run(_ context.Context, s *cli.Session) error {
 
 type oldCert struct {
 	Dir      string        `arg:"" nonempty:"" help:"The CA's folder."`
-	Name     string        `arg:"" help:"Whose certificate."`
+	Name     string        `arg:"" help:"The name of the client or node."`
 	Out      string        `percall:"" placeholder:"DIR" help:"The folder to write to. Default: the CA's."`
 	ValidFor time.Duration `percall:"" default:"8760h" help:"How long it is valid."`
 	cli.Format

@@ -19,7 +19,7 @@ type oldKeys struct {
 }
 
 type oldGetKeys struct {
-	Subject string `arg:"" help:"Whose keys."`
+	Subject string `arg:"" help:"The user."`
 	cli.Cluster
 }
 

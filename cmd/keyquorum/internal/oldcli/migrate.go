@@ -19,17 +19,17 @@ type Migrate struct {
 	Keyring string `placeholder:"KEYRING" help:"The cluster's master keyring, as for serve. Required."`
 	DryRun  bool   `percall:"" help:"Change nothing: show where the node's log ends, and whether it can be converted."`
 
-	MostUpToDate bool `percall:"" help:"Required in a cluster: confirms that you convert only this node, and that its log is the most up-to-date among a majority of the voters."`
+	MostUpToDate bool `percall:"" help:"Confirm that you convert only this node, and that it has the most up-to-date log among a majority of the voters. Required if the cluster has several voters."`
 
 	cli.Format
 }
 
 func (c *Migrate) Check() (faults []string) {
 	if c.DataDir == "" {
-		faults = append(faults, "--data-dir: required: the stopped node's data directory")
+		faults = append(faults, "--data-dir: is required: name the stopped node's data directory")
 	}
 	if c.Keyring == "" {
-		faults = append(faults, "--keyring: required: the keyring that the node ran with")
+		faults = append(faults, "--keyring: is required: name the keyring that the node ran with")
 	}
 	return faults
 }

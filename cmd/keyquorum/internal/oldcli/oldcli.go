@@ -117,7 +117,7 @@ type oldRotate struct {
 }
 
 type oldDelete struct {
-	Subject string `arg:"" help:"Whose sessions."`
+	Subject string `arg:"" help:"The user."`
 	oldExpectedKey
 	cli.Cluster
 }

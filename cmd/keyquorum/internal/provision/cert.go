@@ -19,12 +19,12 @@ import (
 
 // Cert issues a certificate for a node or a client.
 type Cert struct {
-	Name     string        `arg:"" help:"Whose certificate. For a node: the value of serve --name."`
-	CA       string        `name:"ca" required:"" percall:"" placeholder:"DIR" help:"The folder with the CA's key: \"root\" of what setup has made."`
+	Name     string        `arg:"" help:"The name of the client or node. For a node, it must be the same as in \"keyquorum serve --name\"."`
+	CA       string        `name:"ca" required:"" percall:"" placeholder:"DIR" help:"The folder with the CA's key, such as cluster/root after \"keyquorum setup cluster\"."`
 	Host     []string      `percall:"" placeholder:"HOST" help:"For a node: the host names and addresses at which others reach it."`
-	Role     []string      `percall:"" oneof:"verifier,issuer,refresher,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"For a client: verifier, issuer, refresher, revoker, viewer, operator, auditor."`
+	Role     []string      `percall:"" oneof:"verifier,issuer,refresher,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"For a client: its roles, out of verifier, issuer, refresher, revoker, viewer, operator, auditor."`
 	Out      string        `percall:"" placeholder:"DIR" help:"The folder to write to. Default: the CA's."`
-	ValidFor time.Duration `percall:"" default:"8760h" help:"How long it is valid; not longer than its CA."`
+	ValidFor time.Duration `percall:"" default:"8760h" help:"How long the certificate is valid. It cannot outlast the CA."`
 
 	cli.Format
 }

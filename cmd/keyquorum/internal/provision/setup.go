@@ -24,9 +24,9 @@ import (
 // Setup creates all files that must exist before the first node starts.
 type Setup struct {
 	Dir       string   `arg:"" help:"The folder to write to."`
-	Node      []string `sep:"none" percall:"" placeholder:"NAME=HOST,..." help:"A node, and the host names and addresses at which others reach it; the nodes use the first one. Repeat it for each node. Default: n1, n2 and n3 on this machine."`
+	Node      []string `sep:"none" percall:"" placeholder:"NAME=HOST,..." help:"A node's name, and the host names and addresses at which it can be reached. Other nodes use the first of them. Repeat the flag for each node. Default: n1, n2 and n3 on this machine."`
 	Client    []string `sep:"none" percall:"" placeholder:"NAME=ROLE,..." help:"A client, such as gateway=verifier. It gets a folder like the operator's, with only these roles. Can be repeated."`
-	IfMissing bool     `percall:"" help:"Keep existing files, and make what is missing. After adding nodes, update the addresses in the clients' settings."`
+	IfMissing bool     `percall:"" help:"Keep existing files, and create what is missing. If this adds nodes, their addresses are added to the clients' settings."`
 
 	cli.Format
 }
@@ -92,7 +92,7 @@ func (c *Setup) Run(ctx context.Context, s *cli.Session) (err error) {
 	existing := c.find("*/" + serveSettings)
 	added := slices.DeleteFunc(slices.Clone(nodes), func(n setupNode) bool { return exists(filepath.Join(c.folder(n.name), serveSettings)) })
 	if len(existing) > 0 && len(added) == len(nodes) {
-		return fmt.Errorf("%s has the nodes of a cluster, and no --node names one of them: name one as well, for the new nodes to find it", c.Dir)
+		return fmt.Errorf("%s has the nodes of a cluster, and no --node names one of them: add a --node for an existing node, so that the new nodes can find the cluster", c.Dir)
 	}
 	var updated []string
 	if len(existing) > 0 && len(added) > 0 || exists(c.in(growingFile)) {
@@ -387,7 +387,7 @@ func (c *Setup) explain(out *cli.Printer, nodes []setupNode, updated []string) {
 	}
 	out.Printf("%s has a folder for each node and one for the operator.\n", c.Dir)
 	out.Printf("%s\n", out.Paint(cli.Bold, "Keep it secret, and back up its folder "+rootFolder+"."))
-	out.Paragraph("There are the CA's key and the master keyring: whoever has them can be every node and read every key. If the keyring is lost, every key is lost.")
+	out.Paragraph("That folder has the CA's key and the master keyring. Whoever has them can pose as any node and read every key. If the keyring is lost, every key is lost.")
 	out.Printf("\n")
 	if nodes[0].local {
 		out.Printf("Start the nodes, each in its own terminal:\n")

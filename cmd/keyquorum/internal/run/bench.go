@@ -25,11 +25,11 @@ const (
 
 // Bench measures a cluster through the Go client.
 type Bench struct {
-	Users      int           `percall:"" default:"5000" min:"1" placeholder:"N" help:"The most users to log in."`
-	Callers    int           `percall:"" default:"32" min:"1" placeholder:"N" help:"How many calls are open at a time."`
+	Users      int           `percall:"" default:"5000" min:"1" placeholder:"N" help:"How many users to log in, at most."`
+	Callers    int           `percall:"" default:"32" min:"1" placeholder:"N" help:"How many calls run at the same time."`
 	Duration   time.Duration `percall:"" default:"5s" min:"1ms" placeholder:"5s" help:"The time limit of each step."`
-	UserPrefix string        `percall:"" placeholder:"TEXT" help:"Begins the users' names, for a limited API token."`
-	Audience   string        `percall:"" placeholder:"NAME" help:"The tokens' audience, for a limited API token."`
+	UserPrefix string        `percall:"" placeholder:"TEXT" help:"A prefix for the users' names. Use it with an API token that is limited to such names."`
+	Audience   string        `percall:"" placeholder:"NAME" help:"The tokens' audience. Use it with an API token that is limited to one."`
 
 	cli.Cluster
 }

@@ -81,7 +81,7 @@ func (d *Demo) Run(ctx context.Context, s *cli.Session) (err error) {
 		{"Ada's laptop is stolen: revoke", d.revoke},
 		{"The leader is killed", d.killLeader},
 		{"The killed node comes back", d.comeBack},
-		{"A copied refresh token is found out", d.copyRefreshToken},
+		{"A copied refresh token is detected", d.copyRefreshToken},
 	} {
 		s.Out.Printf("\n%s\n", s.Out.Paint(cli.Bold, fmt.Sprintf("%d. %s", i+1, chapter.title)))
 		if err := chapter.run(ctx); err != nil || s.Out.Err() != nil {

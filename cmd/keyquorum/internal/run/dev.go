@@ -21,7 +21,7 @@ import (
 type Dev struct {
 	cli.Format
 
-	Listen string `form:"hostport" default:"127.0.0.1:7400" placeholder:"HOST:PORT" help:"A loopback address. Port 0 for any free port."`
+	Listen string `form:"hostport" default:"127.0.0.1:7400" placeholder:"HOST:PORT" help:"The loopback address to listen at. Port 0 picks a free port."`
 }
 
 // devTiming is short, as there are no other voters to wait for.

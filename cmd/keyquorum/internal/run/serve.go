@@ -27,11 +27,11 @@ import (
 
 // Serve runs one member of a cluster. It never founds one. Most of its flags are the fields of server.Settings and node.Settings.
 type Serve struct {
-	Keyring string `placeholder:"KEYRING" help:"The cluster's master keyring: a file; env:NAME for a variable that contains it; or 'command:PROGRAM ARG ...' for a program that prints it, such as a secret manager's. Required."`
+	Keyring string `placeholder:"KEYRING" help:"The file with the cluster's master keyring. Write env:NAME to read it from a variable, or 'command:PROGRAM ARG ...' to get it from a program such as a secret manager. Required."`
 
 	server.Settings
 
-	Timing   string `oneof:"lan,wan" default:"lan" placeholder:"lan" help:"How far apart the voters are: lan (round trips up to 50 ms) or wan (longer). The same on every node."`
+	Timing   string `oneof:"lan,wan" default:"lan" placeholder:"lan" help:"How far apart the voters are: lan (round trips up to 50 ms) or wan (longer). Use the same value on every node."`
 	LogLevel string `oneof:"debug,info,warn,error" default:"info" placeholder:"info" help:"The lowest level to log: debug, info, warn or error."`
 	Insecure bool   `help:"Start without TLS and access control: whoever reaches a port of this node can issue tokens for anybody, and change the cluster."`
 	cli.Format

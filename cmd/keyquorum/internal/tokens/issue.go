@@ -15,23 +15,23 @@ import (
 
 // Issue issues a token, with or without a refresh token.
 type Issue struct {
-	User     string         `arg:"" help:"Who has logged in."`
-	Session  string         `percall:"" placeholder:"ID" help:"The session (sid), such as a device. It can be revoked alone. Default: the user's unnamed session."`
+	User     string         `arg:"" help:"The name of the user. Your application has checked the password."`
+	Session  string         `percall:"" placeholder:"ID" help:"An id for the session (sid), such as the name of a device. Each session can be revoked on its own. Default: the user's unnamed session."`
 	TTL      *time.Duration `name:"ttl" placeholder:"15m" help:"How long the token is valid. Default: as in the cluster's settings."`
 	Audience []string       `sep:"none" placeholder:"NAME" help:"The service that the token is for (aud). Can be repeated."`
 	Claims   string         `percall:"" placeholder:"JSON" help:"Claims of your own: a JSON object, @FILE, or - for stdin."`
 	Label    *string        `percall:"" placeholder:"TEXT" help:"Describes the session in lists, such as \"Firefox on Linux\"."`
 
-	Refresh bool           `percall:"" help:"Also print a refresh token, on a second line. This replaces the session; without --session, it gets a random id."`
+	Refresh bool           `percall:"" help:"Also print a refresh token, on a second line. An existing session with the same id is replaced. Without --session, the session gets a random id."`
 	Idle    *time.Duration `percall:"" min:"1s" placeholder:"7d" help:"With --refresh: end the session this long after its last refresh. Default: no such limit."`
-	Max     *time.Duration `percall:"" min:"1s" placeholder:"30d" help:"With --refresh: end the session this long after the login. Default: max-session."`
+	Max     *time.Duration `percall:"" min:"1s" placeholder:"30d" help:"With --refresh: end the session this long after the login. Default: the cluster's setting max-session."`
 
 	cli.Cluster
 }
 
 func (c *Issue) Check() []string {
 	if !c.Refresh && (c.Idle != nil || c.Max != nil) {
-		return []string{"--idle and --max: limit a session with a refresh token: add --refresh, or use --ttl"}
+		return []string{"--idle and --max: apply only to a session with a refresh token: add --refresh, or use --ttl"}
 	}
 	return nil
 }

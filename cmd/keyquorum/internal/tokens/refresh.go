@@ -10,7 +10,7 @@ import (
 
 // Refresh exchanges a refresh token for an access token.
 type Refresh struct {
-	Token string `arg:"" default:"-" help:"Default: it is read from stdin, which other users of this machine cannot see."`
+	Token string `arg:"" default:"-" help:"The token. Leave it out to read it from stdin, which is safer: other users of this machine can see arguments."`
 
 	cli.Cluster
 }

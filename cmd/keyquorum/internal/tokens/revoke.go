@@ -18,12 +18,12 @@ import (
 
 // Revoke ends sessions.
 type Revoke struct {
-	User      string   `arg:"" optional:"" help:"Whose sessions."`
-	Session   []string `percall:"" sep:"none" placeholder:"ID" help:"End only this one. Can be repeated. Default: all of the user's sessions."`
+	User      string   `arg:"" optional:"" help:"The user."`
+	Session   []string `percall:"" sep:"none" placeholder:"ID" help:"End only this session. Can be repeated. Default: all of the user's sessions."`
 	Everybody bool     `percall:"" help:"End all sessions of all users, as after a break-in. API tokens stay valid."`
 
 	Except        []string `percall:"" sep:"none" placeholder:"ID" help:"End all of the user's sessions but this one."`
-	ExceptUnnamed bool     `percall:"" help:"End all of the user's sessions but the unnamed one."`
+	ExceptUnnamed bool     `percall:"" help:"End all of the user's sessions but the unnamed one, whose tokens were issued without --session."`
 	Stdin         bool     `percall:"" help:"End the session of the access token or refresh token on stdin."`
 
 	cli.Cluster
@@ -42,7 +42,7 @@ func (c *Revoke) Check() []string {
 	case c.Everybody && (c.User != "" || c.Session != nil):
 		return []string{"--everybody: ends the sessions of all users: leave out USER and --session"}
 	case !c.Everybody && c.User == "":
-		return []string{"USER: name one, or use --everybody"}
+		return []string{"USER: name one, or use --everybody to log out all users"}
 	case slices.Contains(c.Session, ""):
 		return []string{"--session: must not be empty: leave it out to end all sessions of the user"}
 	}
@@ -56,7 +56,7 @@ func (c *Revoke) checkExcept() []string {
 	case slices.Contains(c.Except, ""):
 		return []string{"--except: must not be empty: to keep the unnamed session, use --except-unnamed"}
 	case len(c.kept()) > 1:
-		return []string{"--except: keeps only one session: to keep more, name the others with --session"}
+		return []string{"--except: keeps only one session: to keep several, name those to end with --session instead"}
 	}
 	return nil
 }

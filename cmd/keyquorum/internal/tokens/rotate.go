@@ -9,7 +9,7 @@ import (
 
 // Rotate gives sessions new keys.
 type Rotate struct {
-	User    string   `arg:"" help:"Whose key."`
+	User    string   `arg:"" help:"The user."`
 	Session []string `percall:"" sep:"none" placeholder:"ID" help:"The session. Can be repeated. Default: the unnamed session."`
 
 	cli.Cluster

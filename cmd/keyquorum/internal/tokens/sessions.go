@@ -10,7 +10,7 @@ import (
 
 // Sessions lists sessions.
 type Sessions struct {
-	User string `arg:"" optional:"" help:"Default: all users."`
+	User string `arg:"" optional:"" help:"The user. Default: all users."`
 	cli.Cluster
 }
 

@@ -9,9 +9,9 @@ import (
 
 // SetClaims replaces the claims of a user's sessions.
 type SetClaims struct {
-	User        string   `arg:"" help:"Whose sessions."`
-	Claims      string   `required:"" percall:"" nonempty:"" placeholder:"JSON" help:"All new claims: a JSON object, @FILE, or - for stdin."`
-	Session     []string `percall:"" nonempty:"" sep:"none" placeholder:"ID" help:"Change only this one. Default: all of the user's sessions."`
+	User        string   `arg:"" help:"The user."`
+	Claims      string   `required:"" percall:"" nonempty:"" placeholder:"JSON" help:"The new claims, which replace all old ones: a JSON object, @FILE, or - for stdin."`
+	Session     []string `percall:"" nonempty:"" sep:"none" placeholder:"ID" help:"Change only this session. Default: all of the user's sessions."`
 	Audience    []string `sep:"none" placeholder:"NAME" help:"Change the sessions for this service (aud). Default: those without an audience."`
 	RevokePlain bool     `percall:"" help:"Also end the sessions without a refresh token, whose claims cannot change. Needs the role revoker too."`
 

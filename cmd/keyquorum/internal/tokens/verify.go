@@ -17,8 +17,8 @@ import (
 
 // Verify asks a node whether a token is valid.
 type Verify struct {
-	Token       string `arg:"" default:"-" help:"Default: it is read from stdin, which other users of this machine cannot see."`
-	Audience    string `placeholder:"NAME" help:"Who you are. Required if the token is for an audience (aud)."`
+	Token       string `arg:"" default:"-" help:"The token. Leave it out to read it from stdin, which is safer: other users of this machine can see arguments."`
+	Audience    string `placeholder:"NAME" help:"The service that is verifying the token. Required if the token was issued for an audience (aud)."`
 	Consistency string `percall:"" oneof:"bounded,linearizable,stale-ok" placeholder:"LEVEL" help:"How old the node's state can be: bounded (at most max-staleness), linearizable (up to date) or stale-ok (any age). Default: bounded."`
 
 	cli.Cluster

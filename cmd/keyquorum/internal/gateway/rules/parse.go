@@ -150,9 +150,9 @@ func (p *parser) rule(r *Rule, n *yaml.Node) {
 	case len(r.Claims) > 0:
 		p.fault(r.Name, "claims: guests have none: remove them, or access: %s", r.Access)
 	case r.Access == Public && len(r.Headers) > 0:
-		p.fault(r.Name, "headers: they are always empty on public pages: use access: optional")
+		p.fault(r.Name, "headers: they would always be empty, because public pages do not check the token: use access: optional")
 	case r.Host == "" && r.Path == "":
-		p.fault(r.Name, "access: name the host or path to open, or path: / for all pages")
+		p.fault(r.Name, "access: name the host or path that needs no login, or write path: / for all pages")
 	case slices.Equal(r.Methods, []string{http.MethodOptions}):
 		p.fault(r.Name, "methods: an application may serve the page for OPTIONS too: use --cors-origin for preflights")
 	}

@@ -84,7 +84,7 @@ func (r *Rule) conflict(o *Rule) error {
 	}
 	if r.file == o.file && slices.Equal(r.Methods, o.Methods) &&
 		slices.EqualFunc(r.pattern.segments, o.pattern.segments, strings.EqualFold) {
-		return fmt.Errorf("%s: there is another for the same host and path (%s): merge them", r.Name, o.Name)
+		return fmt.Errorf("%s: there is another rule for the same host and path (%s): merge them", r.Name, o.Name)
 	}
 	differs := r.Or(o.Realm) != o.Or(r.Realm)
 	for name, claim := range r.Headers {
@@ -133,7 +133,7 @@ func (p *parser) warnIfOverruled(r *Rule) {
 	for _, o := range p.rules {
 		if r.Access.IsOpen() && r.yieldsTo(o) && o.hasHost(r.Host) && len(o.Methods) == 0 &&
 			o.pattern.contains(&r.pattern) {
-			p.warn(r.Name, "opens nothing, as "+o.Name+" restricts the same pages")
+			p.warn(r.Name, "opens nothing, because "+o.Name+" restricts the same pages")
 		}
 	}
 }
