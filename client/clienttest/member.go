@@ -2,9 +2,7 @@ package clienttest
 
 import (
 	"cmp"
-	"context"
 	"errors"
-	"fmt"
 	"net"
 	"time"
 
@@ -29,8 +27,7 @@ type member struct {
 	holds []net.Conn
 
 	node *node.Node
-	quit context.CancelFunc
-	done chan error
+	quit func() error
 }
 
 // listenAt listens at an address. If that is empty, it takes any free port, and holds it.
@@ -88,26 +85,18 @@ func (m *member) start(keyring *seal.Keyring, clock *memnode.Clock) error {
 		Keyring: keyring, Timing: quick, Wall: clock.Wall, Mono: clock.Mono,
 	})
 	m.rpcListener, m.raftListener = nil, nil
-	if err != nil {
-		return err
+	if err == nil {
+		m.node, m.quit = n, memnode.Start(n.Run)
 	}
-	ctx, quit := context.WithCancel(context.Background()) //nolint:forbidigo // the node lives until it is stopped
-	m.node, m.quit, m.done = n, quit, make(chan error, 1)
-	go func() { m.done <- n.Run(ctx) }()
-	return nil
+	return err
 }
 
 func (m *member) running() bool { return m.quit != nil }
 
 // stop stops the node, if it runs.
-func (m *member) stop() error {
-	if !m.running() {
-		return nil
+func (m *member) stop() (err error) {
+	if m.running() {
+		err, m.quit = m.quit(), nil
 	}
-	m.quit()
-	m.quit = nil
-	if err := <-m.done; err != nil {
-		return fmt.Errorf("the node ended with: %w", err)
-	}
-	return nil
+	return err
 }

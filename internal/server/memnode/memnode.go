@@ -1,10 +1,13 @@
-// Package memnode builds nodes that keep everything in memory, for "keyquorum dev" and for the package clienttest.
+// Package memnode runs nodes inside another program: "keyquorum dev", the demo, and the tests that use clienttest.
+// The nodes that it builds keep everything in memory.
 package memnode
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +45,17 @@ func (d Data) Open(cfg node.Config) (n *node.Node, err error) {
 		return nil, errors.Join(err, cfg.RPCListener.Close(), cfg.RaftListener.Close())
 	}
 	return n, nil
+}
+
+// Start runs a node in the background. stop ends it, waits for it, and returns the same error each time.
+func Start(run func(context.Context) error) (stop func() error) {
+	ctx, cancel := context.WithCancel(context.Background()) //nolint:forbidigo // the node lives until it is stopped
+	done := make(chan error, 1)
+	go func() { done <- run(ctx) }()
+	return sync.OnceValue(func() error {
+		cancel()
+		return <-done
+	})
 }
 
 // Clock is the time of the nodes in one process. Both readings advance together, as when a machine wakes from sleep.

@@ -142,18 +142,18 @@ func (c *apiTokenRevokeCommand) Run(ctx context.Context, s *cli.Session) error {
 }
 
 // revoke asks again if the answer is lost. If the command itself authenticates with the token, the cluster refuses it once it is revoked.
-func (c *apiTokenRevokeCommand) revoke(ctx context.Context) (res *v1.RevokeAPITokenResponse, err error) {
-	try := func() error {
-		res, err = c.Client.RevokeAPIToken(ctx, &v1.RevokeAPITokenRequest{Id: c.ID, AndMade: c.AndMade})
-		return err
+func (c *apiTokenRevokeCommand) revoke(ctx context.Context) (*v1.RevokeAPITokenResponse, error) {
+	try := func() (*v1.RevokeAPITokenResponse, error) {
+		return c.Client.RevokeAPIToken(ctx, &v1.RevokeAPITokenRequest{Id: c.ID, AndMade: c.AndMade})
 	}
-	first := try()
+	res, first := try()
 	if !errors.Is(first, rpcclient.ErrOutcomeUnknown) {
 		return res, first
 	}
 	waiting, cancel := context.WithTimeout(ctx, c.Wait())
 	defer cancel()
-	if err = cli.Persist(waiting, try); errors.Is(err, rpcclient.ErrUnauthenticated) && c.APITokenID() == c.ID {
+	res, err := cli.Persist(waiting, try)
+	if errors.Is(err, rpcclient.ErrUnauthenticated) && c.APITokenID() == c.ID {
 		return &v1.RevokeAPITokenResponse{}, nil
 	}
 	if err != nil && !cli.IsAny(err, rpcclient.ErrNotFound, rpcclient.ErrUnauthenticated) {

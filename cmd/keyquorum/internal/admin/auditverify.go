@@ -25,6 +25,8 @@ type auditVerifyCommand struct {
 	Partial bool     `percall:"" help:"Accept that the oldest records are missing. Use it if the node deletes old audit files."`
 
 	cli.Cluster
+
+	kept audit.Head // of --head
 }
 
 func (c *auditVerifyCommand) Check() (faults []string) {
@@ -33,24 +35,21 @@ func (c *auditVerifyCommand) Check() (faults []string) {
 			faults = append(faults, err.Error())
 		}
 	}
-	if _, err := c.kept(); err != nil {
+	if err := c.parseHead(); c.Head != "" && err != nil {
 		faults = append(faults, "--head: "+err.Error())
 	}
 	return faults
 }
 
-// kept returns the head of --head; the zero Head if there is none.
-func (c *auditVerifyCommand) kept() (audit.Head, error) {
-	if c.Head == "" {
-		return audit.Head{}, nil
-	}
+func (c *auditVerifyCommand) parseHead() error {
 	number, digits, _ := strings.Cut(c.Head, ":")
 	sequence, err := strconv.ParseUint(number, 10, 64)
 	if err != nil || sequence == 0 {
-		return audit.Head{}, fmt.Errorf("%q does not begin with the number of a record and a colon", c.Head)
+		return fmt.Errorf("%q does not begin with the number of a record and a colon", c.Head)
 	}
 	hash, err := audit.ParseHash(digits)
-	return audit.Head{Sequence: sequence, Hash: hash}, err
+	c.kept = audit.Head{Sequence: sequence, Hash: hash}
+	return err
 }
 
 func (c *auditVerifyCommand) Run(ctx context.Context, s *cli.Session) error {
@@ -72,10 +71,7 @@ func (c *auditVerifyCommand) Run(ctx context.Context, s *cli.Session) error {
 
 // compareKept checks the files against --head. If they are wrong, the error is an *auditFault.
 func (c *auditVerifyCommand) compareKept(ctx context.Context) (*auditfile.Chain, error) {
-	head, err := c.kept()
-	if err != nil {
-		return nil, err
-	}
+	head := c.kept
 	chain, err := c.read(ctx, head.Sequence)
 	switch {
 	case err != nil:
@@ -242,7 +238,7 @@ func (c *auditVerifyCommand) print(s *cli.Session, chain *auditfile.Chain, fault
 	if a.Good {
 		a.Head = fmt.Sprintf("%d:%s", a.Last, chain.Head(a.Last).Hash)
 	}
-	err := s.Answer(a, nil, func(out *cli.Printer) {
+	return s.Verdict(a.Good, a, nil, func(out *cli.Printer) {
 		if a.Good {
 			out.Printf("%s: audit records %d to %d\n", out.Paint(cli.Green, "good"), a.First, a.Last)
 			out.Fields(cli.Fields{{"head", a.Head}})
@@ -251,8 +247,4 @@ func (c *auditVerifyCommand) print(s *cli.Session, chain *auditfile.Chain, fault
 		out.Printf("%s: %s\n", out.Paint(cli.Red, "bad"), a.Fault)
 		out.Fields(cli.Fields{{"next", "keep a copy of the files. Then stop the node, remove its audit folder and start it: it gets the records from other members"}})
 	})
-	if err == nil && !a.Good {
-		return cli.ErrNo
-	}
-	return err
 }

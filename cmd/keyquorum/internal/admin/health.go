@@ -77,11 +77,7 @@ func (c *Health) Probe(ctx context.Context, s *cli.Session, path string) error {
 			cli.ErrBadAnswer, node, res.StatusCode)
 	}
 	ok := res.StatusCode == http.StatusOK
-	err = s.Answer(map[string]any{"ok": ok, "answer": line}, nil, func(out *cli.Printer) { out.Printf("%s\n", line) })
-	if err == nil && !ok {
-		return cli.ErrNo
-	}
-	return err
+	return s.Verdict(ok, map[string]any{"ok": ok, "answer": line}, nil, func(out *cli.Printer) { out.Printf("%s\n", line) })
 }
 
 // speaksTLS is the beginning of the answer of Go's server to plain HTTP, if it speaks TLS.

@@ -52,10 +52,8 @@ func (c *Init) Run(ctx context.Context, s *cli.Session) error {
 	if err != nil || c.Wait == 0 {
 		return err
 	}
-	for _, address := range c.Addr {
-		if err = AwaitNode(ctx, waiting, &c.Cluster, address); err != nil {
-			return fmt.Errorf("the cluster is founded, but the node at %s is not ready: start it, or see its log: %w", address, err)
-		}
+	if err := AwaitNodes(ctx, waiting, &c.Cluster); err != nil {
+		return err
 	}
 	state, err := first.Status(ctx)
 	if err == nil && !s.JSON {
@@ -69,26 +67,27 @@ func (c *Init) Run(ctx context.Context, s *cli.Session) error {
 
 // found founds an empty cluster, and prints the result.
 func (c *Init) found(ctx, waiting context.Context, s *cli.Session, first *rpcclient.Client) error {
-	var res *v1.InitResponse
-	err := cli.Persist(waiting, func() (err error) {
+	res, err := cli.Persist(waiting, func() (*v1.InitResponse, error) {
 		if c.IfAllEmpty {
-			if res, err = c.existingCluster(ctx); res != nil || err != nil {
-				return err
+			if res, err := c.existingCluster(ctx); res != nil || err != nil {
+				return res, err
 			}
 		}
-		res, err = first.Init(ctx, &v1.InitRequest{Settings: &c.Given})
-		return err
+		return first.Init(ctx, &v1.InitRequest{Settings: &c.Given})
 	})
 	if res.GetAlreadyFounded() && len(c.Settings) > 0 {
 		s.Warnf(`%s: has no effect on an existing cluster: see "keyquorum settings"`, strings.Join(c.Settings, " "))
 	}
-	return s.Answer(res, err, func(out *cli.Printer) {
-		if res.GetAlreadyFounded() {
-			out.Printf("The node is in cluster %s already.\n", res.GetClusterId())
-		} else {
-			out.Printf("Founded cluster %s.\n", res.GetClusterId())
-		}
-	})
+	return s.Answer(res, err, func(out *cli.Printer) { PrintFounded(out, res) })
+}
+
+// PrintFounded says whether a node has founded a cluster, or was in one already.
+func PrintFounded(out *cli.Printer, res *v1.InitResponse) {
+	if res.GetAlreadyFounded() {
+		out.Printf("The node is in cluster %s already.\n", res.GetClusterId())
+	} else {
+		out.Printf("Founded cluster %s.\n", res.GetClusterId())
+	}
 }
 
 // existingCluster returns the cluster that one of the nodes is in, or nil if all are empty. The first node cannot tell
@@ -96,7 +95,7 @@ func (c *Init) found(ctx, waiting context.Context, s *cli.Session, first *rpccli
 func (c *Init) existingCluster(ctx context.Context) (*v1.InitResponse, error) {
 	var doubt error
 	for i, address := range c.Addr {
-		res, err := c.statusAt(ctx, address)
+		res, err := statusAt(ctx, &c.Cluster, address)
 		switch {
 		case res.GetClusterId() != "":
 			return &v1.InitResponse{ClusterId: res.GetClusterId(), AlreadyFounded: true}, nil
@@ -113,8 +112,8 @@ func (c *Init) existingCluster(ctx context.Context) (*v1.InitResponse, error) {
 	return nil, doubt
 }
 
-func (c *Init) statusAt(ctx context.Context, address string) (*v1.StatusResponse, error) {
-	node, err := c.One(address, c.Cluster.Wait())
+func statusAt(ctx context.Context, c *cli.Cluster, address string) (*v1.StatusResponse, error) {
+	node, err := c.One(address, c.Wait())
 	if err != nil {
 		return nil, err
 	}
@@ -122,22 +121,22 @@ func (c *Init) statusAt(ctx context.Context, address string) (*v1.StatusResponse
 	return node.Status(ctx)
 }
 
-// AwaitNode waits until a node is ready, and until all nodes that it knows have joined, and vote if they should.
-func AwaitNode(ctx, waiting context.Context, c *cli.Cluster, address string) error {
-	node, err := c.One(address, c.Wait())
-	if err != nil {
-		return err
-	}
-	defer node.Close()
-	return cli.Persist(waiting, func() error {
-		res, err := node.Status(ctx)
-		if missing := Unfinished(res); err == nil && len(missing) > 0 {
-			return fmt.Errorf("%w: %s must still join and vote", cli.ErrNotReady, cli.Both(missing))
-		} else if err != nil || res.GetReady() {
-			return err
+// AwaitNodes waits until each node in --addr is ready, and all nodes that it knows have joined, and vote if they should.
+func AwaitNodes(ctx, waiting context.Context, c *cli.Cluster) error {
+	for _, address := range c.Addr {
+		if _, err := cli.Persist(waiting, func() (*v1.StatusResponse, error) {
+			res, err := statusAt(ctx, c, address)
+			if missing := Unfinished(res); err == nil && len(missing) > 0 {
+				err = fmt.Errorf("%w: %s must still join and vote", cli.ErrNotReady, cli.Both(missing))
+			} else if err == nil && !res.GetReady() {
+				err = fmt.Errorf("%w: %s", cli.ErrNotReady, res.GetNotReadyBecause())
+			}
+			return res, err
+		}); err != nil {
+			return fmt.Errorf("the cluster is founded, but the node at %s is not ready: start it, or see its log: %w", address, err)
 		}
-		return fmt.Errorf("%w: %s", cli.ErrNotReady, res.GetNotReadyBecause())
-	})
+	}
+	return nil
 }
 
 // Unfinished returns the nodes that have not yet joined or do not yet vote.

@@ -136,12 +136,8 @@ func (b *backupSender) send(ctx context.Context, p *cli.Progress) (*v1.RecoverRe
 	}
 }
 
-func (b *backupSender) request(ctx context.Context, req *v1.RecoverRequest) (res *v1.RecoverResponse, err error) {
+func (b *backupSender) request(ctx context.Context, req *v1.RecoverRequest) (*v1.RecoverResponse, error) {
 	waiting, stop := context.WithTimeout(ctx, b.patience)
 	defer stop()
-	err = cli.Persist(waiting, func() (err error) {
-		res, err = b.node.Recover(ctx, req)
-		return err
-	})
-	return res, err
+	return cli.Persist(waiting, func() (*v1.RecoverResponse, error) { return b.node.Recover(ctx, req) })
 }

@@ -82,6 +82,14 @@ func (s *Session) Answer(answer any, err error, text func(out *Printer)) error {
 	return nil
 }
 
+// Verdict is like Answer for a question. If the answer is no, the exit code is 1.
+func (s *Session) Verdict(yes bool, answer any, err error, text func(out *Printer)) error {
+	if err = s.Answer(answer, err, text); err == nil && !yes {
+		return ErrNo
+	}
+	return err
+}
+
 // List is like Answer for a list: as JSON, each item is a line.
 func List[T any](s *Session, items []T, err error, text func(out *Printer)) error {
 	if err != nil || !s.JSON {

@@ -14,8 +14,8 @@ import (
 
 var separators = strings.NewReplacer("-", "", "_", "")
 
-// sameName reports whether two names differ only in style, as data-dir, DATA_DIR and dataDir do.
-func sameName(a, b string) bool {
+// SameName reports whether two names differ only in style, as data-dir, DATA_DIR and dataDir do.
+func SameName(a, b string) bool {
 	return strings.EqualFold(separators.Replace(a), separators.Replace(b))
 }
 
@@ -23,7 +23,7 @@ func sameName(a, b string) bool {
 func ClusterSetting(name string) protoreflect.FieldDescriptor {
 	fields := new(v1.Settings).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
-		if sameName(string(fields.Get(i).Name()), name) {
+		if SameName(string(fields.Get(i).Name()), name) {
 			return fields.Get(i)
 		}
 	}
@@ -47,7 +47,7 @@ func namesOf(node *kong.Node) flagNames {
 // find returns the flag with a name in any style, or "".
 func (n flagNames) find(name string) string {
 	for flag := range n {
-		if sameName(flag, name) {
+		if SameName(flag, name) {
 			return flag
 		}
 	}
@@ -144,7 +144,7 @@ func (all Suggestions) find(node *kong.Node, args []string) error {
 			continue
 		}
 		typed := strings.TrimSpace(node.Path() + " " + word)
-		matches := func(guess string) bool { return sameName(guess, typed) && !strings.HasPrefix(word, "-") }
+		matches := func(guess string) bool { return SameName(guess, typed) && !strings.HasPrefix(word, "-") }
 		for guesses, advice := range all {
 			if slices.ContainsFunc(strings.Split(guesses, ", "), matches) {
 				return Usagef("%q is not a command. %s", typed, advice)

@@ -112,7 +112,7 @@ func accept(text string, tag *kong.Tag) (string, error) {
 	}
 	if tag.Has("oneof") {
 		all := strings.Split(tag.Get("oneof"), ",")
-		at := slices.IndexFunc(all, func(one string) bool { return sameName(one, strings.TrimSpace(text)) })
+		at := slices.IndexFunc(all, func(one string) bool { return SameName(one, strings.TrimSpace(text)) })
 		if at < 0 {
 			return "", fmt.Errorf("%q is none of %s", text, strings.Join(all, ", "))
 		}

@@ -39,11 +39,11 @@ const RetryPause = 200 * time.Millisecond
 var ErrNotReady = errors.New("not ready yet")
 
 // Persist calls try again after temporary errors, until waiting ends.
-func Persist(waiting context.Context, try func() error) error {
+func Persist[T any](waiting context.Context, try func() (T, error)) (T, error) {
 	for {
-		err := try()
+		res, err := try()
 		if !IsAny(err, rpcclient.ErrUnavailable, rpcclient.ErrDeadlineExceeded, rpcclient.ErrOutcomeUnknown, ErrNotReady) || Sleep(waiting, RetryPause) != nil {
-			return err
+			return res, err
 		}
 	}
 }

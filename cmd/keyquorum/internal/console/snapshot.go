@@ -32,6 +32,7 @@ type snapshot struct {
 	status                 *v1.StatusResponse
 	statusErr, activityErr error
 	leader                 string
+	members                []*v1.Member
 	// nodes are sorted by name.
 	nodes   []Node
 	health  Health
@@ -52,7 +53,7 @@ func newSnapshot(cfg config, peers []*peer, members []*v1.Member) *snapshot {
 	peers = slices.SortedStableFunc(slices.Values(peers), byRank)
 	best := peers[0]
 	s := &snapshot{
-		status: best.status, statusErr: best.err, activityErr: best.activityErr, timeout: cfg.timeout,
+		status: best.status, statusErr: best.err, activityErr: best.activityErr, timeout: cfg.timeout, members: members,
 		leader: cmp.Or(best.status.GetLeaderId(), best.members.GetLeaderId()),
 	}
 	for _, p := range peers {
@@ -117,14 +118,7 @@ func (s *snapshot) leaderless() bool {
 }
 
 // nameOf returns the name of the member with that id, or else the id.
-func (s *snapshot) nameOf(id string) string {
-	for _, n := range s.nodes {
-		if n.Member.GetNodeId() == id {
-			return cmp.Or(n.Member.GetName(), id)
-		}
-	}
-	return id
-}
+func (s *snapshot) nameOf(id string) string { return cmp.Or(admin.NameOf(s.members, id), id) }
 
 // ask calls do for one node after another, until one gives a definite answer.
 func ask[T any](

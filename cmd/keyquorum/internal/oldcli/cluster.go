@@ -3,7 +3,6 @@ package oldcli
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
@@ -99,22 +98,14 @@ func (c *oldInit) Run(ctx context.Context, s *cli.Session) error {
 	defer first.Close()
 	waiting, stop := context.WithTimeout(ctx, c.Wait)
 	defer stop()
-	var res *v1.InitResponse
-	if err := cli.Persist(waiting, func() (err error) {
-		res, err = first.Init(ctx, &v1.InitRequest{Settings: &c.args.Given})
-		return err
-	}); err != nil {
+	res, err := cli.Persist(waiting, func() (*v1.InitResponse, error) { return first.Init(ctx, &v1.InitRequest{Settings: &c.args.Given}) })
+	if err != nil {
 		return err
 	}
 	if err := c.report(ctx, s, first, res); err != nil || c.Wait == 0 {
 		return err
 	}
-	for _, address := range c.Addr {
-		if err := admin.AwaitNode(ctx, waiting, &c.Cluster, address); err != nil {
-			return fmt.Errorf("%s: %w", address, err)
-		}
-	}
-	return nil
+	return admin.AwaitNodes(ctx, waiting, &c.Cluster)
 }
 
 // report prints the result, with an operator's API token if the cluster is new. Init used to return that token.
@@ -134,11 +125,7 @@ func (c *oldInit) report(ctx context.Context, s *cli.Session, node *rpcclient.Cl
 		answer.OperatorToken = created.GetToken()
 	}
 	return s.Answer(answer, nil, func(out *cli.Printer) {
-		if answer.AlreadyFounded {
-			out.Printf("The node is in cluster %s already.\n", answer.ClusterID)
-			return
-		}
-		out.Printf("Founded cluster %s.\n", answer.ClusterID)
+		admin.PrintFounded(out, res)
 		if answer.OperatorToken != "" {
 			out.Printf("The first operator's API token, which is not shown again:\n%s\n", answer.OperatorToken)
 		}

@@ -3,7 +3,6 @@ package provision
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -34,9 +33,8 @@ func readSettingsFile(path string) (*settingsFile, error) {
 
 // value returns the value of a setting whose name is in any style, or nil.
 func (f *settingsFile) value(name string) *yaml.Node {
-	bare := strings.NewReplacer("-", "", "_", "")
 	for pair := range slices.Chunk(f.document.Content[0].Content, 2) {
-		if strings.EqualFold(bare.Replace(pair[0].Value), bare.Replace(name)) {
+		if cli.SameName(pair[0].Value, name) {
 			return pair[1]
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -116,13 +115,7 @@ func (d *Demo) launch(name string) (*demoNode, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
-	n.end = sync.OnceValue(func() error {
-		stop()
-		return <-done
-	})
+	n.end = memnode.Start(n.Run)
 	d.nodes = append(d.nodes, n)
 	n.client, err = rpcclient.New([]string{n.RPCAddress}, rpcclient.InOrder())
 	return n, err
@@ -160,12 +153,8 @@ func (d *Demo) everywhere(ctx context.Context, what string, token string, want v
 }
 
 // insist repeats a call that got no answer: with the demo's timing, a slow disk is enough for an election.
-func insist[Req, Res any](ctx context.Context, call func(context.Context, *Req) (*Res, error), req *Req) (res *Res, err error) {
-	err = cli.Persist(ctx, func() (err error) {
-		res, err = call(ctx, req)
-		return err
-	})
-	return res, err
+func insist[Req, Res any](ctx context.Context, call func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+	return cli.Persist(ctx, func() (*Res, error) { return call(ctx, req) })
 }
 
 func tokenFor(user string, ttl time.Duration) *v1.IssueRequest {

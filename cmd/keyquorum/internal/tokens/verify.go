@@ -49,11 +49,7 @@ func (c *Verify) Run(ctx context.Context, s *cli.Session) error {
 	if err == nil && res.GetClaims() != nil {
 		claims, err = cli.JSON(res.GetClaims())
 	}
-	err = s.Answer(res, err, func(out *cli.Printer) { printVerdict(out, res, claims, call.ResponseHeader()) })
-	if err == nil && !res.GetValid() {
-		return cli.ErrNo
-	}
-	return err
+	return s.Verdict(res.GetValid(), res, err, func(out *cli.Printer) { printVerdict(out, res, claims, call.ResponseHeader()) })
 }
 
 func printVerdict(out *cli.Printer, res *v1.VerifyResponse, claims string, header http.Header) {
