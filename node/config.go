@@ -33,8 +33,8 @@ type Settings struct {
 	Name   string `placeholder:"NAME" help:"The node's name, which no other node of the cluster may have. Default: the host's name."`
 	Region string `placeholder:"NAME" help:"The region that the node is in."`
 	// Replica nodes never become voters.
-	Replica   bool     `help:"Never become a voter: only hold a copy and verify."`
-	AllowHost []string `form:"host" placeholder:"HOST" help:"Additional host names that requests without TLS may use, comma-separated. Always accepted: IP addresses, localhost, --advertise, the listen addresses and, except on loopback, --name."`
+	Replica   bool     `help:"Never become a voter. The node still holds a copy of all sessions, and verifies tokens."`
+	AllowHost []string `form:"host" placeholder:"HOST" help:"Additional host names by which requests without TLS may address this node, comma-separated. IP addresses, localhost, --advertise and the listen addresses are always accepted. So is --name, except on loopback."`
 
 	// The next three are raft's own defaults if zero. A leader keeps more than TrailingLogs entries while a follower
 	// catches up from a snapshot.
@@ -43,12 +43,12 @@ type Settings struct {
 	TrailingLogs      uint64        `default:"32768" help:"Number of log entries kept after a snapshot, for members that are a little behind."`
 
 	// CallerRate and CallerRequests are those of rpc.Limits.
-	CallerRate     int `placeholder:"N" help:"Requests per second that each known caller may send; members have no limit. Default: no limit."`
-	CallerRequests int `placeholder:"N" help:"Requests of each kind that a known caller can have in progress; members have no limit. Default: three quarters of the node's own limit."`
+	CallerRate     int `placeholder:"N" help:"How many requests per second each authenticated caller may send. Other nodes are not limited. Default: no limit."`
+	CallerRequests int `placeholder:"N" help:"How many requests of each kind an authenticated caller can have in progress. Other nodes are not limited. Default: three quarters of the node's own limit."`
 	// AuditFailure is block if empty.
 	AuditFailure string `oneof:"block,warn" default:"block" placeholder:"block" help:"What the leader does while it cannot write the audit file: block (refuse changes) or warn (accept them, and get the records from other nodes later)."`
 	// DiskReserve is computed from the size of the state if zero.
-	DiskReserve uint64 `form:"bytes" placeholder:"SIZE" help:"Free disk space to keep for Raft, snapshots and logouts, by refusing to issue tokens. Default: up to 64MiB, plus what snapshots and the logout of all sessions need."`
+	DiskReserve uint64 `form:"bytes" placeholder:"SIZE" help:"Disk space to keep free for Raft, snapshots and logouts. With less free space, no tokens are issued. Default: up to 64MiB, plus what snapshots and the logout of all sessions need."`
 	// KeyringInterval is required if Config has a KeyringProvider.
 	KeyringInterval time.Duration `min:"1s" default:"10s" help:"How often to check whether the keyring has changed."`
 }

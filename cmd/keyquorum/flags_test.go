@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/alecthomas/kong"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // modelFlag is a flag of one command.
@@ -17,13 +19,16 @@ type modelFlag struct {
 	command string
 }
 
-// eachFlag tests every flag of every command. A declaration that several commands embed is tested once.
+// eachFlag tests every flag of every command. A declaration that several commands embed is tested once. The quick level
+// takes every fifth flag, as each needs several new parsers.
 func eachFlag(t *testing.T, test func(*testing.T, modelFlag)) {
 	all, seen := new(commands), map[string]bool{}
 	for _, command := range kong.Must(all, kong.NoDefaultHelp()).Model.Leaves(false) {
 		for _, f := range command.Flags {
-			if !seen[f.Name+f.Help] {
-				seen[f.Name+f.Help] = true
+			if seen[f.Name+f.Help] {
+				continue
+			}
+			if seen[f.Name+f.Help] = true; len(seen)%testkit.ByLevel(5, 1, 1) == 0 {
 				t.Run(command.Path()+" --"+f.Name, func(t *testing.T) { test(t, modelFlag{f, all, command.Path()}) })
 			}
 		}

@@ -62,8 +62,8 @@ func quotationsOfPage(page testkit.Page) (found []quotation) {
 const salt = "keyquorum seal 1"
 
 var (
-	// placeholder matches a value that the reader has to replace, such as ID or NAME=VALUE.
-	placeholder = regexp.MustCompile(`(^|[=/:,@])[A-Z][A-Z_]+($|[=/:,])`)
+	// placeholder matches a value that the reader has to replace, such as ID, NAME=VALUE or 4af6….
+	placeholder = regexp.MustCompile(`(^|[=/:,@])[A-Z][A-Z_]+($|[=/:,])|…`)
 	// fileFault matches the faults about files, which need not exist here.
 	fileFault = regexp.MustCompile(`no such file|permission denied`)
 	// omission matches the faults that only say that something is left out.
@@ -157,15 +157,17 @@ func TestEveryCommandInTheManualParses(t *testing.T) {
 	for _, page := range testkit.Pages(t) {
 		all = append(all, quotationsOfPage(page)...)
 	}
-	newChecker(t).checkAll(t, all, 150)
+	newChecker(t).checkAll(t, all, 250)
 }
 
 var (
 	quotedCommand = regexp.MustCompile(`(?:\\?"|` + "`" + `|<code>)(keyquorum [^"\\<` + "`" + `\n]+)[<"\\` + "`]")
+	exampleTag    = regexp.MustCompile(`\bexample:"`)
 	formatVerb    = regexp.MustCompile(`%(\[\d\])?[a-z]`)
 )
 
 // Help texts, error messages, the console's pages and alerts put the commands that they suggest in quotes.
+// This also covers the examples of the old commands, which name their replacements.
 func TestEveryCommandThatAMessageSuggestsParses(t *testing.T) {
 	var all []quotation
 	for _, file := range testkit.Files(t) {
@@ -178,14 +180,15 @@ func TestEveryCommandThatAMessageSuggestsParses(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := string(source)
-		if path.Ext(file) == ".go" && strings.Contains(text, "keyquorum ") {
+		if path.Ext(file) == ".go" && (strings.Contains(text, "keyquorum ") || exampleTag.MatchString(text)) {
 			text = formatVerb.ReplaceAllString(stringsOf(source), computed)
 		}
+		text = exampleTag.ReplaceAllString(text, `"keyquorum `)
 		for _, found := range quotedCommand.FindAllStringSubmatch(text, -1) {
 			all = append(all, quotationsIn(found[1], file, true)...)
 		}
 	}
-	newChecker(t).checkAll(t, all, 70)
+	newChecker(t).checkAll(t, all, 100)
 }
 
 // stringsOf returns the string literals of Go code, one a line. It joins those that the code adds up.
@@ -219,6 +222,7 @@ func TestTheCheckOfTheManualFindsWrongCommands(t *testing.T) {
 		{block("KEYQUORUM_TTL=5 keyquorum issue ada"), "is not a duration"},
 		{block("until keyquorum health --all; do sleep 1; done"), "unknown flag --all"},
 		{block("ssh n1 'keyquorum stat'"), "unexpected argument stat"},
+		{block("sh -c 'cd /; keyquorum sessions ada bob'"), "unexpected argument bob"},
 		{block("go run ./cmd/keyquorum demo now"), "unexpected argument now"},
 		{block("docker compose run --rm cli api-token create --role issuer"), "missing flags: --ttl"},
 		{block("docker run --name keyquorum example.com/keyquorum:1 start"), "DIR: must not be empty"},

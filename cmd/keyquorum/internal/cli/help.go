@@ -101,7 +101,7 @@ func (s *Session) explain(node *kong.Node) {
 			s.Out.entries(entries)
 		}
 	}
-	s.Out.Printf("\nThese flags can also come from variables, such as %s,\nor from a settings file:\n", example)
+	s.Out.Printf("\nAlso as variables, such as %s, or as keys in a settings file:\n", example)
 	s.Out.entries(settings)
 }
 
