@@ -19,7 +19,7 @@ SEEDS    ?= 500
 FROM     ?= 1
 BROWSER  ?= chromium
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
-# A planted fault for the nodes of `make chaos`, which has to find it: docs/internals/testing.md.
+# A planted fault for the nodes of `make chaos`, which has to find it: docs/internals/planted-faults.md.
 PLANTED  ?=
 # The image of the nodes' containers, and what runs them: docker compose, or the older docker-compose.
 IMAGE    ?= keyquorum$(if $(PLANTED),-planted)

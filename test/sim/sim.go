@@ -6,7 +6,7 @@
 // A seed decides the plan: the cluster's settings, and which fault affects which member, when, and for how long. Two runs of a
 // seed have the same plan, but are not identical, because Go chooses which goroutine runs next.
 //
-// docs/internals/testing.md says what is simulated, and what cannot be.
+// docs/internals/simulation.md says what is simulated, and what cannot be.
 package sim
 
 import (
