@@ -1,0 +1,10 @@
+package bench
+
+import (
+	"os"
+	"testing"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
+)
+
+func TestMain(m *testing.M) { os.Exit(testkit.RealTime(m)) }
