@@ -49,5 +49,6 @@ func (n *Node) catchUpWarnings() []string {
 type rejoinHooks struct{ node *Node }
 
 func (h rejoinHooks) LastHeard(id string) (time.Duration, bool) { return h.node.ticks.LastHeard(id) }
-func (h rejoinHooks) LimitEarlierRun(left time.Duration)        { h.node.leases.LimitEarlierRun(left) }
-func (h rejoinHooks) CatchingUp() string                        { return h.node.catchingUp() }
+
+func (h rejoinHooks) LimitEarlierRun(left time.Duration) { h.node.leases.LimitEarlierRun(left) }
+func (h rejoinHooks) CatchingUp() string                 { return h.node.catchingUp() }

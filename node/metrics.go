@@ -101,6 +101,16 @@ func (n *Node) watchMetrics() {
 	} {
 		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: gauge.name, Help: gauge.help}, gauge.value)
 	}
+	n.watchAudit(factory)
+	if n.cfg.Certs != nil {
+		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: "keyquorum_certificate_days_left", Help: "Days until the first certificate of this node or its CAs expires."}, n.daysLeft)
+	}
+	n.perVoter("keyquorum_clock_offset_seconds", "How far a voter's wall clock is ahead of the cluster's time, as measured by this node.", n.clock.Offsets)
+	n.perVoter("keyquorum_round_trip_seconds", "Shortest recent round-trip time to a voter, as measured by this node.", n.clock.RoundTrips)
+}
+
+// watchAudit registers the counters of the audit trail.
+func (n *Node) watchAudit(factory promauto.Factory) {
 	for _, counter := range []struct {
 		name, help string
 		value      func(auditing.Health) uint64
@@ -112,11 +122,6 @@ func (n *Node) watchMetrics() {
 	} {
 		factory.NewCounterFunc(prometheus.CounterOpts{Name: counter.name, Help: counter.help}, func() float64 { return float64(counter.value(n.trail.Health())) })
 	}
-	if n.cfg.Certs != nil {
-		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: "keyquorum_certificate_days_left", Help: "Days until the first certificate of this node or its CAs expires."}, n.daysLeft)
-	}
-	n.perVoter("keyquorum_clock_offset_seconds", "How far a voter's wall clock is ahead of the cluster's time, as measured by this node.", n.clock.Offsets)
-	n.perVoter("keyquorum_round_trip_seconds", "Shortest recent round-trip time to a voter, as measured by this node.", n.clock.RoundTrips)
 }
 
 // daysLeft returns the number of days until the first certificate expires, negative after that.

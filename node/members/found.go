@@ -222,7 +222,7 @@ func (s *Service) checkDistance(ctx context.Context, settings fsm.Settings) erro
 		return nil
 	}
 	return fault.Invalid("settings.maxStaleness", fmt.Sprintf(
-		"would be fixed at %v, which suits round trips of up to %v, but reaching a majority of the nodes takes %v: "+
+		"would be fixed at %v, which suits round trips of up to %v, but a majority of the nodes is %v away: "+
 			"restart all nodes with timing set to wan, then found the cluster",
 		settings.MaxStaleness, timing.LAN().MaxTrip(), trip.Round(time.Millisecond)))
 }
