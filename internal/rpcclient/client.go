@@ -44,6 +44,8 @@ type Client struct {
 	leader atomic.Pointer[node]
 	// followed is the node that answered the last Follow; nil if there is none. Verifications prefer it: only its verdicts can be kept.
 	followed atomic.Pointer[node]
+	// declined has the nodes that have refused a Follow since the last one succeeded; nil if there are none.
+	declined atomic.Pointer[[]*node]
 	// clusterID is the ID in the first answer that was used, or that of its successor; nil before. Nodes with
 	// another ID are avoided.
 	clusterID  atomic.Pointer[string]

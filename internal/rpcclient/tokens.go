@@ -72,7 +72,7 @@ func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest)
 	var n *node
 	if i := slices.IndexFunc(r.all, func(n *node) bool { return n.address == last }); i >= 0 && r.all[i].begin(time.Now()) {
 		n = r.all[i]
-	} else if n = r.pick(quick, nil, false, nil); n == nil {
+	} else if n = c.pickToFollow(r); n == nil {
 		return nil, "", &Error{Op: "Follow", Message: "no node is available", kind: ErrUnavailable, unsent: true}
 	}
 	n.held.Add(1)
@@ -83,10 +83,35 @@ func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest)
 	res, fault := attempt(ctx, c, operationOf(req), n, time.Time{}, req, exchange[v1.FollowResponse])
 	if fault != nil {
 		c.followed.Store(nil)
+		if fault.kind == ErrUnavailable && fault.RequestID != "" {
+			c.declined.Store(new(append(c.declinedNodes(), n)))
+		}
 		return nil, n.address, fault
 	}
 	c.followed.Store(n)
+	c.declined.Store(nil)
 	return res, n.address, nil
+}
+
+// pickToFollow asks each usable node once before it returns to those that have declined. A node that is shutting down
+// grants no lease, but answers other calls until its leases have ended, so it would still be the best choice.
+func (c *Client) pickToFollow(r *roster) *node {
+	if avoided := c.declinedNodes(); len(avoided) > 0 {
+		now := time.Now()
+		unusable := slices.DeleteFunc(slices.Clone(r.all), func(n *node) bool { return n.usable(now) })
+		if n := r.pick(quick, append(avoided, unusable...), true, nil); n != nil {
+			return n
+		}
+		c.declined.Store(nil)
+	}
+	return r.pick(quick, nil, false, nil)
+}
+
+func (c *Client) declinedNodes() []*node {
+	if nodes := c.declined.Load(); nodes != nil {
+		return slices.Clone(*nodes)
+	}
+	return nil
 }
 
 // Goodbye returns a caller's leases to the node with the address, even if that node has failed lately. It returns the

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/node"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/cluster"
 )
@@ -348,6 +351,34 @@ func TestAWatchOutlastsARestartOfTheOnlyNode(t *testing.T) {
 			c.Restart(m)
 			time.Sleep(15 * time.Second)
 			s.want(nil, "after a restart")
+		}
+		logOut(t, c, &v1.RevokeRequest{User: "ada"})
+		s.want(client.ErrInvalidToken, "after the logout")
+	})
+}
+
+// A node that is shutting down refuses new leases, but it is still the nearest, and it still verifies.
+func TestAWatcherLeavesANodeThatIsShuttingDown(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c := cluster.New(t, 4, cluster.Options{Config: func(cfg *node.Config) {
+			regions("eu", "eu", "eu", "us")(cfg)
+			cfg.Replica = cfg.Region == "us"
+		}})
+		near := c.Members()[3]
+		watcher := newWatcher(t, c, "watcher", func(cfg *client.Config) {
+			cfg.Region, cfg.Addrs, cfg.CallStream = "us", []string{"http://" + near.Host + ":7400"}, client.CallStreamOn
+		})
+		s := watcher.openStream(t, "ada", lasting(0)...)
+		time.Sleep(5 * time.Second)
+		var stopping sync.WaitGroup
+		defer stopping.Wait()
+		stopping.Go(func() { c.Shutdown(near) })
+		time.Sleep(750 * time.Millisecond) // the last lease lasts longer
+		if !slices.ContainsFunc(c.Members()[:3], func(m *cluster.Member) bool {
+			status, _ := m.Node().Services.Cluster.Status(t.Context(), &v1.StatusRequest{})
+			return len(status.GetLeaseHolders()) > 0
+		}) {
+			t.Error("the watcher has no lease from another node")
 		}
 		logOut(t, c, &v1.RevokeRequest{User: "ada"})
 		s.want(client.ErrInvalidToken, "after the logout")
