@@ -74,15 +74,24 @@ func (w *watchWorld) faults() []watchFault {
 }
 
 // After a logout Check fails, and the context is cancelled: before the logout returns, unless a lease was lost. No
-// other stream is ever cancelled.
+// other stream is ever cancelled. In three of four seeds, the clients use call streams, as they do by default.
 func TestWatchesUnderFaults(t *testing.T) {
-	for seed := range uint64(repeats(20)) {
+	for seed := range uint64(repeats(40)) {
+		streams, calls := seed%4 != 3, func(cfg *client.Config) { cfg.CallStream = client.CallStreamOn }
+		if !streams {
+			calls = func(cfg *client.Config) { cfg.CallStream = client.CallStreamOff }
+		}
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			in(t, func(t *testing.T) {
 				c := cluster.New(t, 3, cluster.Options{})
-				w := &watchWorld{Cluster: c, t: t, random: rand.New(rand.NewPCG(seed, 0)), app: newService(t, c, "app")}
+				w := &watchWorld{Cluster: c, t: t, random: rand.New(rand.NewPCG(seed, 0))}
+				w.app = newService(t, c, "app", calls)
 				w.watchers = []*service{
-					newWatcher(t, c, "a"), newWatcher(t, c, "b"), newWatcher(t, c, "c", withoutCache),
+					newWatcher(t, c, "a", calls), newWatcher(t, c, "b", calls), newWatcher(t, c, "c", calls, withoutCache),
+				}
+				w.watchers[0].openStream(t, "first", lasting(0)...).stop()
+				if separate := w.watchers[0].followed.Load(); streams != (separate == 0) {
+					t.Fatalf("call streams: %t, but the first lease took %d requests of their own", streams, separate)
 				}
 				faults := w.faults()
 				for _, i := range w.random.Perm(2 * len(faults)) {
@@ -118,8 +127,8 @@ func (w *watchWorld) round(fault watchFault) {
 	ending.Wait()
 	w.AwaitSettled()
 	time.Sleep(3 * time.Second)
-	w.Await("leases", func() bool {
-		return !slices.ContainsFunc(w.watchers, func(s *service) bool { return s.Stats().LeaseAge < 0 })
+	w.Await("leases", func() bool { // a client without watches returns its lease
+		return !slices.ContainsFunc(w.streams[logouts:], func(s *stream) bool { return s.at.Stats().LeaseAge < 0 })
 	})
 	for _, s := range w.streams[:logouts] {
 		s.want(client.ErrInvalidToken, "after "+fault.name)
