@@ -184,7 +184,7 @@ cluster-test: ## Test clusters in virtual time
 sim: ## Simulate SEEDS clusters under faults, from seed FROM on; the last line has the sums
 	@mkdir -p bin
 	$(GO) test -c -o bin/sim.test ./test/sim
-	@cd test/sim && KEYQUORUM_SEEDS=$(SEEDS) KEYQUORUM_SEED_FROM=$(FROM) ../../bin/sim.test -test.run TestSeeds -test.timeout 0
+	@cd test/sim && ../../bin/sim.test -test.run TestSeeds -test.timeout 0 -seeds $(FROM)-$$(($(FROM) + $(SEEDS) - 1))
 
 .PHONY: planted
 planted: ## Plant known faults in the code, and see which check catches each; only some: ARGS='-faults NAME,NAME'

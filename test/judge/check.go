@@ -285,7 +285,7 @@ func checkValid(r Rules, ops []*Op, add adder) {
 // sent more than once, an earlier attempt can have done it, whatever the last one returned.
 func canEnd(r Rules, by, verify *Op) bool {
 	open := by.Outcome == Open || by.Hidden > 0
-	if by.Invoked > verify.Returned || by.Outcome != OK && !open {
+	if by.Invoked > verify.Returned || by.Outcome != OK && !open || by.spares(verify.Key.Revision) {
 		return false
 	}
 	strict := r.Mode == v1.Settings_STRICT

@@ -194,6 +194,8 @@ func (m model) rotate(s session, o *Op) (session, bool) {
 func (m model) revoke(s session, o *Op) (session, bool) {
 	named := o.Named.Revision
 	switch {
+	case o.Outcome == Open && o.spares(max(s.floor, s.active)): // its effect was before this session's key
+		return s, true
 	case named != 0 && o.Outcome == OK && o.Sessions == 0:
 		return m.lacks(s, o, named)
 	case named != 0 && !s.has(named):

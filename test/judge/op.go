@@ -90,6 +90,8 @@ type Op struct {
 	FromMemory bool
 	// Hidden is the number of attempts to make a change after which the caller did not know whether it was made.
 	Hidden int
+	// Spares is the revision of the first key that was made after a RevokeEverybody had its effect; 0 if that is not known. See Resolve.
+	Spares uint64
 }
 
 func (o *Op) String() string {

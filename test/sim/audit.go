@@ -51,7 +51,7 @@ func (m *member) records() (all []audit.Entry) {
 	}
 }
 
-// compareAudit compares the audit records of all members.
+// compareAudit compares the audit records of all members, and keeps them for the verdict on the history.
 func (w *World) compareAudit() {
 	var all []judge.Chain
 	for _, m := range w.members {
@@ -65,7 +65,7 @@ func (w *World) compareAudit() {
 			return uint64(len(e.Records)) >= e.Head.Sequence
 		})
 		e.Records = e.Records[:min(uint64(len(e.Records)), e.Head.Sequence)]
-		all = append(all, e)
+		all, w.records = append(all, e), e.Records
 	}
 	for _, v := range judge.CheckAudit(all) {
 		w.violation("%v", v)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/node"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/judge"
@@ -31,6 +32,7 @@ type devices struct {
 // suspicion is a violation, unless a RevokeEverybody can have ended the session.
 type suspicion struct {
 	text           string
+	firstKey       fsm.KeyID
 	login, noticed time.Time
 }
 
@@ -141,17 +143,18 @@ func (d *devices) adopt(ctx context.Context) {
 func (d *devices) stays(ctx context.Context, change string, login *v1.LoginResponse) string {
 	res, err := d.Refresh(ctx, &v1.RefreshRequest{RefreshToken: login.GetRefreshToken()})
 	if outcomeOf(err) == judge.Conflict {
-		d.suspect("P11: %s logged out the %s of %s: %v", change, login.GetSession(), d.user, err)
+		d.suspect(login, "P11: %s logged out the %s of %s: %v", change, login.GetSession(), d.user, err)
 	}
 	return res.GetToken()
 }
 
-func (d *devices) suspect(format string, args ...any) {
+func (d *devices) suspect(login *v1.LoginResponse, format string, args ...any) {
 	w := d.world
+	key, _ := fsm.ParseKeyID(login.GetKeyId())
 	text := fmt.Sprintf("%v: ", w.at()) + fmt.Sprintf(format, args...)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.suspicions = append(w.suspicions, suspicion{text, d.began, time.Now()})
+	w.suspicions = append(w.suspicions, suspicion{text, key, d.began, time.Now()})
 }
 
 func (d *devices) checkLaptopEnded(ctx context.Context, change string) {
@@ -167,7 +170,7 @@ func (d *devices) checkFinal(change, token string) {
 	d.world.mu.Unlock()
 	report := d.world.violation
 	if change == "Login" { // it waits only if it replaces a session, not for a revocation that came first
-		report = d.suspect
+		report = func(format string, args ...any) { d.suspect(d.laptop, format, args...) }
 	}
 	if by := d.world.acceptors(token); len(by) > 0 {
 		report("P2: %v accept an old token of %s after %s has returned", by, d.user, change)

@@ -157,15 +157,14 @@ func (w *World) outage(d time.Duration) {
 }
 
 // checkLogins adds the verdict on P11 to a report.
-func (w *World) checkLogins(r *Report) {
-	excuses := browsers.Revocations(r.History)
+func (w *World) checkLogins(r *Report, excuses []browsers.Excuse) {
 	counts, violations := browsers.Check(w.browsers, excuses...)
 	r.Browsers = counts
 	for _, v := range violations {
 		r.Violations = append(r.Violations, v.String())
 	}
 	for _, s := range w.suspicions {
-		if !browsers.Excused(excuses, s.login, s.noticed) {
+		if !browsers.Excused(excuses, s.firstKey, s.login, s.noticed) {
 			r.Violations = append(r.Violations, s.text)
 		}
 	}

@@ -10,10 +10,12 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"maps"
+	"path"
 	"runtime"
 	"slices"
 	"strings"
@@ -67,6 +69,9 @@ type Report struct {
 	// Browsers counts the refreshes. Finality counts the tokens that were verified after a call had ended them, by call.
 	Browsers browsers.Counts
 	Finality map[string]int
+
+	// test is the test that takes the seed from its flag -seeds, if the run had options.
+	test string
 }
 
 // Bites returns the number of faults that had an effect.
@@ -87,7 +92,7 @@ func (r Report) Story() string {
 	for _, v := range r.Violations {
 		fmt.Fprintf(&b, "VIOLATION %s\n", v)
 	}
-	fmt.Fprintf(&b, "again: KEYQUORUM_SEED_FROM=%d KEYQUORUM_SEEDS=1 go test -count=1 -run TestSeeds ./test/sim\n", r.Seed)
+	fmt.Fprintf(&b, "again: go test ./test/sim -count=1 -v -run %s -seeds %d\n", cmp.Or(r.test, "TestSeeds"), r.Seed)
 	return b.String()
 }
 
@@ -113,13 +118,26 @@ func Run(t *testing.T, seed uint64, opts Options) Report {
 		w.violation("the bubble: %v", deadlock)
 	}
 	r := w.report()
+	if len(opts.Faults) > 0 && strings.HasSuffix(t.Name(), fmt.Sprint("/", seed)) {
+		r.test = path.Dir(t.Name())
+	}
 	if !w.lossy.Load() {
-		for _, v := range judge.Check(judge.Rules{Mode: w.plan.Mode, ForgetAfter: w.plan.ForgetAfter}, r.History) {
-			r.Violations = append(r.Violations, v.String())
-		}
-		w.checkLogins(&r)
+		w.judgeHistory(&r)
 	}
 	return r
+}
+
+// judgeHistory adds the verdict on what callers saw to a report.
+func (w *World) judgeHistory(r *Report) {
+	history, violations := r.History, []judge.Violation(nil)
+	if w.records != nil { // otherwise the report already says that the cluster did not heal
+		history, violations = judge.Resolve(history, w.records)
+	}
+	rules := judge.Rules{Mode: w.plan.Mode, ForgetAfter: w.plan.ForgetAfter}
+	for _, v := range append(violations, judge.Check(rules, history)...) {
+		r.Violations = append(r.Violations, v.String())
+	}
+	w.checkLogins(r, browsers.Revocations(history))
 }
 
 // bubble runs f under virtual time. If goroutines are left at the end, synctest panics; bubble recovers and returns that value,
@@ -269,6 +287,7 @@ func (w *World) runFaults(lib *rpcclient.Client) {
 
 // checkHealed undoes all faults, and checks that all members agree with each other and with what callers were told.
 func (w *World) checkHealed() {
+	w.records = nil
 	w.calm()
 	if w.lossy.Load() {
 		w.forgive()

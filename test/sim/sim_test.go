@@ -1,19 +1,23 @@
 package sim_test
 
 import (
+	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/internal/browsers"
 	"github.com/keyquorum/keyquorum/test/sim"
 )
 
-// total sums up all seeds of this process.
+// total sums up the seeds of TestSeeds.
 var total struct {
 	sync.Mutex
 	seeds, bites, operations, violations int
@@ -29,8 +33,9 @@ func TestMain(m *testing.M) {
 	total.bit, total.tried, total.outcomes = make(map[sim.Fault]int), make(map[sim.Fault]int), make(map[string]int)
 	total.finality = make(map[string]int)
 	debug.SetGCPercent(400) // the worlds are small and short-lived
-	code := m.Run()
-	if testing.Verbose() || os.Getenv("KEYQUORUM_SEEDS") != "" {
+	flag.Var(&chosen, "seeds", "the seeds to run, such as 17 or 100-200, in place of those of the level")
+	code := testkit.Search(m)
+	if total.seeds > 0 && (testing.Verbose() || chosen != nil) {
 		for _, f := range sim.Sorted(total.tried) {
 			fmt.Printf("%-14s %5d of %5d bit\n", f, total.bit[f], total.tried[f])
 		}
@@ -40,7 +45,7 @@ func TestMain(m *testing.M) {
 		fmt.Printf("%d seeds, %.2f simulated hours, %d faults that bit, %d operations, %d of them from the memory of applications, %d violations\n",
 			total.seeds, total.simulated.Hours(), total.bites, total.operations, total.remembered, total.violations)
 	}
-	if seeds := os.Getenv("KEYQUORUM_SEEDS"); seeds != "" && code == 0 {
+	if code == 0 {
 		for _, missing := range lacking() {
 			fmt.Println(missing)
 			code = 1
@@ -49,7 +54,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// Minimums for a run of as many seeds as CI uses. They show that the run really tested something: every kind of fault had an
+// Minimums for a run of many seeds. They show that the run really tested something: every kind of fault had an
 // effect, and applications answered from their memory.
 const (
 	bitesPerSeed      = 4 // 2,000 in 500
@@ -129,53 +134,88 @@ func add(r sim.Report) {
 	}
 }
 
-// number returns a number from the environment.
-func number(t *testing.T, name string, otherwise uint64) uint64 {
-	t.Helper()
-	text := os.Getenv(name)
-	if text == "" {
-		return otherwise
+// seedList is the value of the flag -seeds.
+type seedList []uint64
+
+// chosen is nil unless the flag is set.
+var chosen seedList
+
+func (l *seedList) String() string { return fmt.Sprint([]uint64(*l)) }
+
+func (l *seedList) Set(text string) error {
+	from, to, isRange := strings.Cut(text, "-")
+	if !isRange {
+		to = from
 	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
+	first, err1 := strconv.ParseUint(from, 10, 63)
+	last, err2 := strconv.ParseUint(to, 10, 63)
+	if err1 != nil || err2 != nil || last < first {
+		return errors.New("give a seed, or the first and the last of a range: 17, or 100-200")
 	}
-	return n
+	*l = seedRange(first, last)
+	return nil
 }
 
-// TestSeeds runs KEYQUORUM_SEEDS seeds, starting with KEYQUORUM_SEED_FROM.
-func TestSeeds(t *testing.T) {
-	few := uint64(5)
-	if testing.Short() {
-		few = 2
+func seedRange(first, last uint64) (all seedList) {
+	for seed := first; seed <= last; seed++ {
+		all = append(all, seed)
 	}
-	from, n := number(t, "KEYQUORUM_SEED_FROM", 1), number(t, "KEYQUORUM_SEEDS", few)
-	for seed := from; seed < from+n; seed++ {
+	return all
+}
+
+// eachSeed runs the seeds of the flag, or else the first few, as many as the level asks for.
+func eachSeed(t *testing.T, quick, full, deep uint64, test func(t *testing.T, seed uint64)) {
+	seeds := chosen
+	if seeds == nil {
+		seeds = seedRange(1, testkit.ByLevel(quick, full, deep))
+	}
+	if len(seeds) == 0 {
+		testkit.Full(t)
+	}
+	for _, seed := range seeds {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			t.Parallel()
-			r := sim.Run(t, seed, sim.Options{})
-			add(r)
-			if len(r.Violations) > 0 {
-				t.Errorf("%d violations\n%s", len(r.Violations), r.Story())
-			} else if n == 1 {
-				t.Log(r.Story())
-			}
+			test(t, seed)
 		})
 	}
+}
+
+// run runs one seed, and tells its story if it fails or was chosen alone.
+func run(t *testing.T, seed uint64, opts sim.Options) sim.Report {
+	t.Helper()
+	r := sim.Run(t, seed, opts)
+	if len(r.Violations) > 0 {
+		t.Errorf("%d violations\n%s", len(r.Violations), r.Story())
+	} else if len(chosen) == 1 {
+		t.Log(r.Story())
+	}
+	return r
+}
+
+// runAlone runs seeds with one kind of fault at a time, which must have an effect.
+func runAlone(t *testing.T, quick uint64, d time.Duration, faults ...sim.Fault) {
+	for _, f := range faults {
+		t.Run(string(f), func(t *testing.T) {
+			t.Parallel()
+			eachSeed(t, quick, 2, 10, func(t *testing.T, seed uint64) {
+				if r := run(t, seed, sim.Options{Faults: []sim.Fault{f}, Duration: d}); r.Bit[f] == 0 {
+					t.Errorf("none of %d faults bit\n%s", r.Tried[f], r.Story())
+				}
+			})
+		})
+	}
+}
+
+// TestSeeds leaves the cluster, the workload and the faults to the seed.
+func TestSeeds(t *testing.T) {
+	eachSeed(t, 2, 100, 1000, func(t *testing.T, seed uint64) { add(run(t, seed, sim.Options{})) })
 }
 
 // TestOnePortAtATime injects no other faults, so that the check whether a majority serves is always on.
 func TestOnePortAtATime(t *testing.T) {
-	for seed := range uint64(3) {
-		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
-			t.Parallel()
-			r := sim.Run(t, seed, sim.Options{Faults: []sim.Fault{sim.Port}, Duration: 28 * time.Second})
-			add(r)
-			if len(r.Violations) > 0 {
-				t.Errorf("%d violations\n%s", len(r.Violations), r.Story())
-			}
-		})
-	}
+	eachSeed(t, 1, 3, 10, func(t *testing.T, seed uint64) {
+		run(t, seed, sim.Options{Faults: []sim.Fault{sim.Port}, Duration: 28 * time.Second})
+	})
 }
 
 // kept are seeds that once found something rare: a fault, planted or since fixed, that most seeds do not show, or a check that
@@ -191,13 +231,12 @@ var kept = map[uint64]string{
 
 // TestKept runs the kept seeds.
 func TestKept(t *testing.T) {
+	testkit.Full(t)
 	for seed, why := range kept {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			t.Parallel()
-			r := sim.Run(t, seed, sim.Options{})
-			add(r)
-			if len(r.Violations) > 0 {
-				t.Errorf("%s: %d violations\n%s", why, len(r.Violations), r.Story())
+			if run(t, seed, sim.Options{}); t.Failed() {
+				t.Log("this seed once showed that", why)
 			}
 		})
 	}
@@ -206,35 +245,11 @@ func TestKept(t *testing.T) {
 // TestRare runs faults that most seeds do not have, each by itself. Two of them make the members' states differ, by different logs and
 // with the same log. The members have to notice this, and to agree in the end.
 func TestRare(t *testing.T) {
-	n := number(t, "KEYQUORUM_SEEDS", 2)
-	for _, f := range []sim.Fault{sim.Misread, sim.PutBack, sim.Comeback, sim.ClocksOff, sim.DiskFill} {
-		for seed := uint64(1); seed <= n; seed++ {
-			t.Run(fmt.Sprintf("%s/%d", f, seed), func(t *testing.T) {
-				t.Parallel()
-				r := sim.Run(t, seed, sim.Options{Faults: []sim.Fault{f}, Duration: 30 * time.Second})
-				add(r)
-				if len(r.Violations) > 0 || r.Bit[f] == 0 {
-					t.Errorf("%d violations, and %d of %d faults bit\n%s", len(r.Violations), r.Bit[f], r.Tried[f], r.Story())
-				} else if n == 1 {
-					t.Log(r.Story())
-				}
-			})
-		}
-	}
+	runAlone(t, 0, 30*time.Second, sim.Misread, sim.PutBack, sim.Comeback, sim.ClocksOff, sim.DiskFill)
 }
 
 // TestReturns runs the faults in which a member returns to an old cluster.
 func TestReturns(t *testing.T) {
-	for _, f := range []sim.Fault{sim.CleanReturn, sim.CrashReturn, sim.SlowSnapshot} {
-		for seed := range number(t, "KEYQUORUM_SEEDS", 1) {
-			t.Run(fmt.Sprintf("%s/%d", f, seed), func(t *testing.T) {
-				t.Parallel()
-				r := sim.Run(t, seed, sim.Options{Faults: []sim.Fault{f}, Duration: 3 * time.Second})
-				add(r)
-				if len(r.Violations) > 0 || r.Bit[f] == 0 {
-					t.Errorf("%d violations, and %d faults bit\n%s", len(r.Violations), r.Bit[f], r.Story())
-				}
-			})
-		}
-	}
+	runAlone(t, 1, 3*time.Second, sim.CleanReturn, sim.CrashReturn)
+	runAlone(t, 0, 3*time.Second, sim.SlowSnapshot)
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/audit"
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/rpc"
@@ -41,6 +42,8 @@ type World struct {
 	apps     []*app
 	browsers []*browsers.Browser
 	began    time.Time
+	// records is the audit chain of the healed cluster; nil if it did not heal.
+	records []audit.Entry
 	// lasted does not include down, the length of the outages.
 	lasted, down time.Duration
 	// slowed is the one-way delay of the links.

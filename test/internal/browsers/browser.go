@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/keyquorum/keyquorum/fsm"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/judge"
 )
@@ -125,6 +126,7 @@ func (b *Browser) logIn(ctx context.Context) {
 	b.loggingIn = false
 	if err == nil {
 		b.current = newSession(b.cfg.User+"/"+id, began, res.GetRefreshToken())
+		b.current.firstKey, _ = fsm.ParseKeyID(res.GetKeyId())
 		b.current.stubborn = b.rng.IntN(3) == 0
 		b.sessions = append(b.sessions, b.current)
 	}

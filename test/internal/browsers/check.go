@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/test/judge"
 )
 
@@ -45,26 +46,30 @@ func (c *Counts) Add(other Counts) {
 	c.LongestCopy = max(c.LongestCopy, other.LongestCopy)
 }
 
-// Excuse is a period in which any session may have ended: everybody was revoked, or most clocks were wrong. A zero To
-// leaves it open.
-type Excuse struct{ From, To time.Time }
+// Excuse is a period in which a session may have ended because everybody was revoked. A zero To leaves it open.
+type Excuse struct {
+	From, To time.Time
+	// Spares is judge.Op.Spares: unless it is 0, sessions that began with this revision or a later one have no excuse.
+	Spares uint64
+}
 
-// Excused reports whether an excuse overlaps the period.
-func Excused(excuses []Excuse, from, to time.Time) bool {
+// Excused reports whether an excuse covers a session that began with the key, between its login and another time.
+func Excused(excuses []Excuse, firstKey fsm.KeyID, login, to time.Time) bool {
 	return slices.ContainsFunc(excuses, func(e Excuse) bool {
-		return !e.From.After(to) && (e.To.IsZero() || !e.To.Before(from))
+		return !e.From.After(to) && (e.To.IsZero() || !e.To.Before(login)) && (e.Spares == 0 || firstKey.Revision < e.Spares)
 	})
 }
 
-// Revocations returns an excuse for each RevokeEverybody that can have had an effect.
+// Revocations returns an excuse for each RevokeEverybody that can have had an effect. One of unknown outcome excuses
+// everything from then on, unless the history comes from judge.Resolve.
 func Revocations(history []*judge.Op) (excuses []Excuse) {
 	for _, o := range history {
 		switch {
 		case o.Kind != judge.RevokeEverybody:
 		case o.Outcome == judge.Open || o.Hidden > 0:
-			excuses = append(excuses, Excuse{From: o.Began})
+			excuses = append(excuses, Excuse{From: o.Began, Spares: o.Spares})
 		case o.Outcome == judge.OK:
-			excuses = append(excuses, Excuse{o.Began, o.Ended})
+			excuses = append(excuses, Excuse{o.Began, o.Ended, o.Spares})
 		}
 	}
 	return excuses
@@ -79,10 +84,10 @@ func Check(all []*Browser, excuses ...Excuse) (total Counts, violations []judge.
 			if s.copyUsed {
 				total.Copies++
 			}
-			if s.copyUsed && !s.ended.IsZero() && !Excused(excuses, s.began, s.ended) {
+			if s.copyUsed && !s.ended.IsZero() && !Excused(excuses, s.firstKey, s.began, s.ended) {
 				total.Detected++
 			}
-			stands := func(f finding) bool { return !f.excusable || !Excused(excuses, s.began, f.at) }
+			stands := func(f finding) bool { return !f.excusable || !Excused(excuses, s.firstKey, s.began, f.at) }
 			if i := slices.IndexFunc(s.findings, stands); i >= 0 {
 				violations = append(violations, judge.Violation{What: s.findings[i].text})
 			}

@@ -12,14 +12,17 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/keyquorum/keyquorum/fsm"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
+
+var firstKey = fsm.KeyID{Revision: 5, Random: 1}
 
 // script is a cluster with one letter for each refresh: a new token, an echo, unavailable, or refused.
 type script struct{ left string }
 
 func (*script) Login(context.Context, *v1.LoginRequest) (*v1.LoginResponse, error) {
-	return &v1.LoginResponse{RefreshToken: rand.Text()}, nil
+	return &v1.LoginResponse{RefreshToken: rand.Text(), KeyId: firstKey.String()}, nil
 }
 
 func (s *script) Refresh(_ context.Context, req *v1.RefreshRequest) (*v1.RefreshResponse, error) {
@@ -66,7 +69,7 @@ func TestCheck(t *testing.T) {
 					time.Sleep(c.pause)
 				}
 				before, after := Excuse{To: began.Add(-1)}, Excuse{From: time.Now().Add(1)}
-				_, got := Check([]*Browser{b}, before, after)
+				_, got := Check([]*Browser{b}, before, after, Excuse{From: began, Spares: firstKey.Revision})
 				if (len(got) > 0) != (c.want != "") || len(got) > 0 && !strings.Contains(got[0].What, c.want) {
 					t.Errorf("got %v, want %q", got, c.want)
 				}

@@ -6,13 +6,16 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/keyquorum/keyquorum/fsm"
 )
 
 // session is one login with its cookie jar and the copy of its token. It judges each response as it arrives. Its lock
 // orders the events, also those at the same virtual time.
 type session struct {
-	name  string
-	began time.Time
+	name     string
+	began    time.Time
+	firstKey fsm.KeyID
 	// stubborn makes the copy's holder ignore new tokens, to pass for a browser that loses its responses.
 	stubborn bool
 
