@@ -4,7 +4,7 @@ import "github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 
 // Suggestions is part of cli.Suggester. The keys are commands that other tools have, and that newcomers try here.
 func (*commands) Suggestions() cli.Suggestions {
-	return cli.Suggestions{
+	return cli.Suggestions{ //nolint:gosec // G101: advice, not credentials
 		"login, signin, authenticate, sign, mint":                    `To log in a user whose password you have checked, run "keyquorum issue USER". To authenticate yourself to a cluster, add --config DIR/operator/client.yaml to each command.`,
 		"logout, signout, logoff, invalidate, kick, sessions revoke": `To log a user out, run "keyquorum revoke USER". For one device only, add --session ID.`,
 		"validate, check, inspect, introspect, decode, whoami":       `To check a token and see its user, run "keyquorum verify < token".`,

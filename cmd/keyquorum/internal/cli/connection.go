@@ -22,7 +22,7 @@ type Connection struct {
 	Addr    []string      `form:"node" default:"127.0.0.1:7400" placeholder:"HOST:PORT" help:"The addresses of the nodes to ask, comma-separated. They are tried in this order."`
 	Timeout time.Duration `min:"1ms" placeholder:"10s" help:"Time limit for a call, including retries. Default: 10s, or 30s for revocations."`
 
-	TLSCA        string `name:"tls-ca" placeholder:"FILE" help:"The certificates of the CAs that sign those of the nodes. Setting it turns on TLS."`
+	TLSCA        string `name:"tls-ca" placeholder:"FILE" help:"The CA that signed the nodes' certificates. The file can have several. Setting it turns on TLS."`
 	TLSCert      string `name:"tls-cert" and:"cert" placeholder:"FILE" help:"The client certificate."`
 	TLSKey       string `name:"tls-key" and:"cert" placeholder:"FILE" help:"The client certificate's private key."`
 	APITokenFile string `name:"api-token-file" placeholder:"FILE" help:"A file with the API token. Or set KEYQUORUM_API_TOKEN."`

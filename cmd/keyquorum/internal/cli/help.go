@@ -28,7 +28,7 @@ func (s *Session) overview(all bool) {
 	}
 	s.Out.Printf("%s help COMMAND explains one.\n", Program)
 	if all {
-		s.Out.Paragraph("Messages name pages of the manual, such as docs/README.md. The deb and rpm packages install it in /usr/share/doc/keyquorum/docs.")
+		s.Out.Paragraph("Paths such as docs/README.md are pages of the manual. The deb and rpm packages install the manual in /usr/share/doc/keyquorum/docs.")
 	}
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,28 +13,23 @@ const progressInterval = 2 * time.Second
 type Progress struct {
 	step    atomic.Pointer[string]
 	bytes   atomic.Int64
-	stop    chan struct{}
-	once    sync.Once
+	stop    context.CancelFunc
 	printer sync.WaitGroup
 }
 
 // StartProgress starts reporting. Nothing else may write to s.Err until Stop. With --json it reports nothing.
 func StartProgress(s *Session, step string) *Progress {
-	p := &Progress{stop: make(chan struct{})}
+	ctx, stop := context.WithCancel(context.Background())
+	p := &Progress{stop: stop}
 	p.Step(step)
 	if !s.JSON {
-		p.printer.Go(func() { p.print(s.Err) })
+		p.printer.Go(func() { p.print(ctx, s.Err) })
 	}
 	return p
 }
 
-func (p *Progress) print(out *Printer) {
-	for start := time.Now(); ; {
-		select {
-		case <-p.stop:
-			return
-		case <-time.After(progressInterval):
-		}
+func (p *Progress) print(ctx context.Context, out *Printer) {
+	for start := time.Now(); Sleep(ctx, progressInterval) == nil; {
 		step, elapsed := *p.step.Load(), time.Since(start).Round(time.Second)
 		if mib := p.bytes.Load() >> 20; mib > 0 {
 			out.Printf("%s: %d MiB (%v)\n", step, mib, elapsed)
@@ -57,6 +53,6 @@ func (p *Progress) Write(b []byte) (int, error) {
 
 // Stop ends the reports. It can be called more than once.
 func (p *Progress) Stop() {
-	p.once.Do(func() { close(p.stop) })
+	p.stop()
 	p.printer.Wait()
 }

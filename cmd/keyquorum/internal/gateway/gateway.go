@@ -124,7 +124,7 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request) string {
 		g.serveWatch(w, r)
 		return path
 	case path != "/livez" && !g.isPublic(path) && !g.servesHost(r):
-		http.Error(w, "ask for 127.0.0.1 or localhost", http.StatusForbidden)
+		http.Error(w, "this endpoint refuses other host names: ask for 127.0.0.1 or localhost", http.StatusForbidden)
 		return "other"
 	case path == "/introspect" || path == "/revoke" || path == "/token" || path == metadataPath:
 		g.serveOAuth(w, r)

@@ -46,7 +46,7 @@ func (g *Gateway) serveOAuth(w http.ResponseWriter, r *http.Request) {
 		oauthError(w, http.StatusMethodNotAllowed, "invalid_request", "use POST")
 	case r.URL.Path == "/token" && !g.cfg.Refresh:
 		oauthError(w, http.StatusBadRequest, "unsupported_grant_type",
-			"nodes issue tokens: see docs/reference/http.md; to refresh them here, start the gateway with --refresh")
+			"the gateway issues no tokens: ask a node, as in docs/reference/http.md; to refresh tokens here, start the gateway with --refresh")
 	default:
 		g.serveForm(w, r)
 	}

@@ -3,6 +3,8 @@ package oldcli
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
@@ -35,23 +37,14 @@ type oldSettings struct {
 }
 
 func (c *oldSettings) Check() (faults []string) {
-	for _, flag := range []struct {
-		name  string
-		value *string
-	}{
-		{"mode", c.Mode},
-		{"issuer", c.Issuer},
-		{"leader-region", c.LeaderRegion},
-		{"wanted-voters", c.WantedVoters},
-		{"audit-issued", c.AuditIssued},
-		{"default-ttl", c.DefaultTTL},
-		{"min-ttl", c.MinTTL},
-		{"max-ttl", c.MaxTTL},
-		{"forget-after", c.ForgetAfter},
-		{"max-staleness", c.MaxStaleness},
-	} {
-		if flag.value != nil {
-			c.args.Settings = append(c.args.Settings, flag.name+"="+*flag.value)
+	flags := map[string]*string{
+		"mode": c.Mode, "issuer": c.Issuer, "leader-region": c.LeaderRegion, "wanted-voters": c.WantedVoters,
+		"audit-issued": c.AuditIssued, "default-ttl": c.DefaultTTL, "min-ttl": c.MinTTL, "max-ttl": c.MaxTTL,
+		"forget-after": c.ForgetAfter, "max-staleness": c.MaxStaleness,
+	}
+	for _, name := range slices.Sorted(maps.Keys(flags)) {
+		if value := flags[name]; value != nil {
+			c.args.Settings = append(c.args.Settings, name+"="+*value)
 		}
 	}
 	for _, fault := range c.args.Check() {
