@@ -126,7 +126,7 @@ release: ## Build archives, packages, images, SBOMs and checksums for PLATFORMS 
 
 .PHONY: release-test
 release-test: ## Build a release, install it, and use it; needs root, docker, rpm and systemd-analyze
-	cd deploy/release && $(call static,test) -vet off .
+	cd deploy/release && $(call static,test) -vet off -count 1 .
 	KEYQUORUM_TESTS=$(KEYQUORUM_TESTS) test/release/run
 
 .PHONY: vulncheck
