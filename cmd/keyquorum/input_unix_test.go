@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"syscall"
 	"testing"
@@ -65,6 +66,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv("CMD_TEST_MAIN") != "" {
 		main()
 	}
+	debug.SetGCPercent(800) // each command line builds the whole grammar, which is garbage afterwards
 	os.Exit(testkit.RealTime(m))
 }
 
