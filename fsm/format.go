@@ -36,8 +36,8 @@ type extended interface {
 	neededFormat() int
 }
 
-func (op Found) neededFormat() int          { return formatOf(op.Settings.table()) }
-func (op UpdateSettings) neededFormat() int { return formatOf(op.table()) }
+func (op Found) neededFormat() int          { return formatOf(&op.Settings, new(UpdateSettings)) }
+func (op UpdateSettings) neededFormat() int { return formatOf(new(Settings), &op) }
 func (op PutAPIToken) neededFormat() int    { return op.Token.neededFormat() }
 
 func (op Issue) neededFormat() int {
@@ -55,7 +55,7 @@ func (t APIToken) neededFormat() int {
 }
 
 func (h *header) neededFormat() int {
-	format := formatOf(h.settings.table())
+	format := formatOf(&h.settings, new(UpdateSettings))
 	for _, t := range h.apiTokens {
 		format = max(format, t.neededFormat())
 	}

@@ -29,9 +29,9 @@ func (m Mode) String() string {
 
 // DefaultSettings returns the settings of a cluster that is founded without any.
 func DefaultSettings() (s Settings) {
-	for _, row := range s.table() {
+	for _, row := range settingsTable {
 		if row.format == Format {
-			row.setDefault()
+			row.setDefault(&s)
 		}
 	}
 	return s
@@ -76,9 +76,9 @@ func (s Settings) SessionLimit() int { return cmp.Or(s.SessionsPerUser, MaxSessi
 
 // Effective returns the settings with its default in place of each zero that stands for one.
 func (s Settings) Effective() Settings {
-	for _, row := range s.table() {
-		if row.format > Format && row.isZero {
-			row.setDefault()
+	for _, row := range settingsTable {
+		if row.format > Format && row.isZero(&s) {
+			row.setDefault(&s)
 		}
 	}
 	return s
@@ -86,9 +86,9 @@ func (s Settings) Effective() Settings {
 
 // With returns the settings after op, without checking them.
 func (s Settings) With(op UpdateSettings) Settings {
-	for _, row := range settingsTable(&s, &op) {
-		if row.hasChange {
-			row.applyChange()
+	for _, row := range settingsTable {
+		if row.hasChange(&op) {
+			row.applyChange(&s, &op)
 		}
 	}
 	return s
@@ -98,8 +98,8 @@ func (s Settings) With(op UpdateSettings) Settings {
 func (s Settings) Validate() error { return asError(s.check()) }
 
 func (s *Settings) check() *Refusal {
-	for _, row := range s.table() {
-		if r := row.check(); r != nil && (row.format == Format || !row.isZero) {
+	for _, row := range settingsTable {
+		if r := row.check(s); r != nil && (row.format == Format || !row.isZero(s)) {
 			return r
 		}
 	}
@@ -107,8 +107,8 @@ func (s *Settings) check() *Refusal {
 }
 
 func (s *Settings) fields(c *codec) {
-	for _, row := range byNumber(s.table()) {
-		row.code(c)
+	for _, row := range settingsByNumber {
+		row.code(c, s)
 	}
 }
 
@@ -133,9 +133,9 @@ type UpdateSettings struct {
 // check checks the changes without knowing the cluster's settings. apply checks the settings that result.
 func (op UpdateSettings) check() *Refusal {
 	s := DefaultSettings().With(op)
-	for _, row := range settingsTable(&s, &op) {
+	for _, row := range settingsTable {
 		// Settings.check would take such a zero for a setting that was never set.
-		if r := row.check(); r != nil && row.format > Format && row.hasChange && row.isZero {
+		if r := row.check(&s); r != nil && row.format > Format && row.hasChange(&op) && row.isZero(&s) {
 			return r
 		}
 	}
@@ -152,8 +152,8 @@ func (op UpdateSettings) check() *Refusal {
 }
 
 func (op *UpdateSettings) fields(c *codec) {
-	for _, row := range byNumber(op.table()) {
-		row.codeChange(c)
+	for _, row := range settingsByNumber {
+		row.codeChange(c, op)
 	}
 }
 
@@ -177,11 +177,10 @@ func (op UpdateSettings) apply(d *draft, r *Result) *Refusal {
 // settings of format 1, and later ones only if they are not the defaults: so it is the same in every release.
 func settingsChanges(old, s *Settings) (changes []audit.Change) {
 	before, after := cmp.Or(old, new(Settings)).Effective(), s.Effective()
-	was := byNumber(before.table())
-	for i, row := range byNumber(after.table()) {
-		change := audit.Change{Name: row.name, To: row.text()}
+	for _, row := range settingsByNumber {
+		change := audit.Change{Name: row.name, To: row.text(&after)}
 		if old != nil || row.format > Format {
-			change.From = was[i].text()
+			change.From = row.text(&before)
 		}
 		if change.From != change.To {
 			changes = append(changes, change)

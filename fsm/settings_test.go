@@ -66,7 +66,12 @@ func (s settingUnderTest) change(v any) (op UpdateSettings, ok bool) {
 }
 
 func TestEachSettingIsComplete(t *testing.T) {
-	rows := new(Settings).table()
+	rows := settingsTable
+	for _, row := range rows {
+		if _, found := fieldNamed[Settings, any](row.name); !found {
+			t.Fatalf("the setting %s needs a field in the struct Settings", row.name)
+		}
+	}
 	for _, message := range []protoreflect.Name{"Settings", "UpdateSettings"} {
 		fields := schema().Messages().ByName(message).Fields()
 		for i := range fields.Len() {
@@ -123,7 +128,7 @@ func (s settingUnderTest) checkLimits(t *testing.T) {
 func (s settingUnderTest) checkAudit(t *testing.T) {
 	before, after := s.settings(reflect.Zero(reflect.TypeOf(s.value)).Interface()), s.settings(s.value)
 	if op, ok := s.change(s.value); ok && before.With(op) != after {
-		t.Error("its row is not bound to its fields in Settings and UpdateSettings")
+		t.Error("its fields in Settings and UpdateSettings do not belong together")
 	}
 	named := func(c audit.Change) bool { return c.Name == s.name }
 	if changes := settingsChanges(&before, &after); len(changes) != 1 || !named(changes[0]) {

@@ -17,32 +17,35 @@ const (
 	MaxStalenessLimit = 20 * time.Second
 )
 
-func checkMode(field string, m Mode) *Refusal {
+// settingCheck refuses an invalid value of a setting. It can compare the value with the other settings.
+type settingCheck[T any] func(field string, value T, all *Settings) *Refusal
+
+func checkMode(field string, m Mode, _ *Settings) *Refusal {
 	if m != Overlap && m != Strict {
 		return invalid(field, "must be OVERLAP or STRICT")
 	}
 	return nil
 }
 
-func checkForgetAfter(field string, d time.Duration) *Refusal {
+func checkForgetAfter(field string, d time.Duration, _ *Settings) *Refusal {
 	return checkOptionalDuration(field, d, MaxForgetAfter)
 }
 
-func checkSessionLimit(field string, n int) *Refusal {
+func checkSessionLimit(field string, n int, _ *Settings) *Refusal {
 	if n < 1 || n > MaxSessions {
 		return invalid(field, "must be from 1 to %d", MaxSessions)
 	}
 	return nil
 }
 
-func checkAdoptUntil(field string, t time.Time) *Refusal {
+func checkAdoptUntil(field string, t time.Time, _ *Settings) *Refusal {
 	if t.IsZero() {
 		return invalid(field, "cannot be removed: to end adoption, set it to the present time")
 	}
 	return checkTime(field, t)
 }
 
-func (s *Settings) checkMaxTTL(field string, d time.Duration) *Refusal {
+func checkMaxTTL(field string, d time.Duration, s *Settings) *Refusal {
 	r := checkDuration(field, d, MaxLifetime)
 	if r == nil && d < s.MinTTL {
 		return invalid(field, "must not be below minTtl, which is %s", inSeconds(s.MinTTL))
@@ -50,27 +53,29 @@ func (s *Settings) checkMaxTTL(field string, d time.Duration) *Refusal {
 	return r
 }
 
-func (s *Settings) checkDefaultTTL(field string, d time.Duration) *Refusal {
+func checkDefaultTTL(field string, d time.Duration, s *Settings) *Refusal {
 	if d < s.MinTTL || d > s.MaxTTL {
 		return invalid(field, "must be from minTtl to maxTtl, %s to %s", inSeconds(s.MinTTL), inSeconds(s.MaxTTL))
 	}
 	return checkDuration(field, d, MaxLifetime)
 }
 
-func checkWantedVoters(field string, n int) *Refusal {
+func checkWantedVoters(field string, n int, _ *Settings) *Refusal {
 	if n < 1 || n > MaxWantedVoters || n%2 == 0 {
 		return invalid(field, "must be odd, from 1 to %d", MaxWantedVoters)
 	}
 	return nil
 }
 
-func checkRegion(field, region string) *Refusal { return checkText(field, region, false) }
+func checkIssuer(field, issuer string, _ *Settings) *Refusal { return checkName(field, issuer) }
 
-func onOrOff(string, bool) *Refusal { return nil }
+func checkRegion(field, region string, _ *Settings) *Refusal { return checkText(field, region, false) }
+
+func onOrOff(string, bool, *Settings) *Refusal { return nil }
 
 // upTo returns the check of a duration from 1 s to most.
-func upTo(most time.Duration) func(string, time.Duration) *Refusal {
-	return func(field string, d time.Duration) *Refusal { return checkDuration(field, d, most) }
+func upTo(most time.Duration) settingCheck[time.Duration] {
+	return func(field string, d time.Duration, _ *Settings) *Refusal { return checkDuration(field, d, most) }
 }
 
 // checkOptionalDuration also accepts zero.
