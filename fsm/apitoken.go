@@ -141,7 +141,18 @@ func (op PutAPIToken) apply(d *draft, _ *Result) *Refusal {
 	if i, _, found := d.caller(); found && d.apiTokens[i].expiredAt(d.now) {
 		return &Refusal{Code: CodeUnknownCaller, Message: "the API token has expired, by the log's time: use another one, or a client certificate"}
 	}
-	return d.putAPIToken(op.Token)
+	t := op.Token
+	if _, found := findAPIToken(d.apiTokens, t.ID); found {
+		return &Refusal{Code: CodeAPITokenExists, Field: "id", Message: "there is an API token with this id already"}
+	}
+	if len(d.apiTokens) >= MaxAPITokens && !d.forgetAPIToken() {
+		return &Refusal{Code: CodeTooManyAPITokens, Message: "the cluster has reached its limit of API tokens: revoke those that are not needed"}
+	}
+	t.Created, t.Creator = millis(d.now), d.trail.origin.Actor
+	i, _ := findAPIToken(d.apiTokens, t.ID)
+	d.replaceAPITokens(slices.Insert(slices.Clone(d.apiTokens), i, t))
+	d.audit(audit.Record{Kind: audit.APITokenMade, Subject: t.ID, Changes: differing(nil, t.values())})
+	return nil
 }
 
 // RevokeAPIToken revokes a token. AndMade also revokes those that it made, and all that they made in turn. A revoked token is still known
@@ -264,20 +275,6 @@ func (d *draft) expired(t *APIToken) bool { return d.timed && t.expiredAt(d.now)
 
 func (t *APIToken) expiredAt(now int64) bool {
 	return !t.Expires.IsZero() && t.Expires.UnixMilli() <= now
-}
-
-func (d *draft) putAPIToken(t APIToken) *Refusal {
-	if _, found := findAPIToken(d.apiTokens, t.ID); found {
-		return &Refusal{Code: CodeAPITokenExists, Field: "id", Message: "there is an API token with this id already"}
-	}
-	if len(d.apiTokens) >= MaxAPITokens && !d.forgetAPIToken() {
-		return &Refusal{Code: CodeTooManyAPITokens, Message: "the cluster has reached its limit of API tokens: revoke those that are not needed"}
-	}
-	t.Created, t.Creator = millis(d.now), d.trail.origin.Actor
-	i, _ := findAPIToken(d.apiTokens, t.ID)
-	d.replaceAPITokens(slices.Insert(slices.Clone(d.apiTokens), i, t))
-	d.audit(audit.Record{Kind: audit.APITokenMade, Subject: t.ID, Changes: differing(nil, t.values())})
-	return nil
 }
 
 // forgetAPIToken removes the token that ended first, and returns false if none can be removed. It keeps tokens that created

@@ -171,13 +171,12 @@ func (op RetireMasterKey) apply(d *draft, _ *Result) *Refusal {
 	case at >= 0:
 		d.masterKeys = slices.Clone(d.masterKeys)
 		d.masterKeys[at].retired = true
-		d.auditMasterKey(audit.MasterKeyRetired, id)
-		return nil
+	default:
+		if r := d.checkMasterKeyCount(); r != nil {
+			return r
+		}
+		d.masterKeys = append(slices.Clone(d.masterKeys), usedMasterKey{id: id, retired: true})
 	}
-	if r := d.checkMasterKeyCount(); r != nil {
-		return r
-	}
-	d.masterKeys = append(slices.Clone(d.masterKeys), usedMasterKey{id: id, retired: true})
 	d.auditMasterKey(audit.MasterKeyRetired, id)
 	return nil
 }

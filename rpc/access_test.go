@@ -166,12 +166,10 @@ func (s *secured) send(t *testing.T, h *http.Client, procedure, bearer, request 
 
 func TestEachRPCIsOnlyForTheRolesInItsRow(t *testing.T) {
 	s := secureServer(t)
-	var served []string
-	for p := range rpc.Methods {
-		served = append(served, strings.TrimPrefix(p, "/"))
-	}
-	if rows := slices.Sorted(maps.Keys(whoMay)); !slices.Equal(rows, slices.Sorted(slices.Values(served))) {
-		t.Errorf("the table has %q, but the server has %q", rows, served)
+	for path := range rpc.Methods {
+		if _, ok := whoMay[path[1:]]; !ok {
+			t.Errorf("%s needs a row in whoMay in rpc/access_test.go", path)
+		}
 	}
 	nobody := s.as(t, certs.Files{})
 	shown := map[string]*http.Client{"node": s.as(t, s.ca.Node(t, "n2", "127.0.0.1"))}

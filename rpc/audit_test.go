@@ -47,7 +47,7 @@ func TestEachFieldOfAnAuditRecordIsHashedStoredAndSent(t *testing.T) {
 			t.Errorf("%s is lost in a file: add it in internal/audit/line.go", field.Name)
 		}
 		if got, err := rpc.AuditEntries(rpc.AuditMessages([]audit.Entry{want})); err != nil || !reflect.DeepEqual(got[0], want) {
-			t.Errorf("%s is lost in an answer: add it in audit.proto and rpc/audit.go", field.Name)
+			t.Errorf("%s is lost in an answer: add it in audit.proto and rpc/convert.go", field.Name)
 		}
 	}
 }

@@ -49,7 +49,7 @@ func checkSettingInAPI(t *testing.T, f protoreflect.FieldDescriptor) {
 		t.Errorf("Init turns %v into %+v", m, got)
 	}
 	if got := (fsm.Settings{}).With(SettingsChange(m)); got != want && f.Name() != "max_staleness" {
-		t.Errorf("UpdateSettings turns %v into %+v: the setting needs a field in fsm.UpdateSettings and a row in fsm/settingstable.go", m, got)
+		t.Error("it cannot be changed: it needs a field in fsm.UpdateSettings and a row in fsm/settingstable.go")
 	}
 	if format > fsm.Format && SettingsMessageFor(format-1, want).ProtoReflect().Has(f) {
 		t.Errorf("a cluster of format %d shows it", format-1)

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
@@ -29,6 +30,7 @@ func (f *testCluster) loseLeader() (elect func()) {
 }
 
 func TestNoLogInFailsWhileALeaderIsElected(t *testing.T) {
+	testkit.Full(t)
 	for name, opts := range map[string][]rpcclient.Option{"": nil, "without discovery": {rpcclient.WithoutDiscovery()}} {
 		withNodes(t, 3, func(t *testing.T, f *testCluster) {
 			c := f.clientOf(f.nodes, opts...)

@@ -21,11 +21,11 @@ func TestEachRPCHasAMethod(t *testing.T) {
 			t.Errorf("%s needs the method %s in internal/rpcclient", row.Path, row.Name)
 			continue
 		}
-		res, _ := reflect.Zero(method.Type.Out(0)).Interface().(proto.Message)
+		res, _ := reflect.TypeAssert[proto.Message](reflect.Zero(method.Type.Out(0)))
 		if res == nil || res.ProtoReflect().Descriptor() != row.Method.Output() {
 			t.Errorf("the method %s must return %s", row.Name, row.Method.Output().Name())
 		}
-		req, _ := reflect.Zero(method.Type.In(method.Type.NumIn() - 1)).Interface().(proto.Message)
+		req, _ := reflect.TypeAssert[proto.Message](reflect.Zero(method.Type.In(method.Type.NumIn() - 1)))
 		if req != nil && rpcspec.Of(req) != row {
 			t.Errorf("the method %s must take %s", row.Name, row.Method.Input().Name())
 		}

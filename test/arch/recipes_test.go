@@ -28,7 +28,9 @@ func sources(t *testing.T, wanted func(path string) bool) string {
 
 // A write that is not passed to the leader works in a cluster of one node, and fails at every follower.
 func TestEachWriteIsPassedToTheLeader(t *testing.T) {
-	code := sources(t, func(path string) bool { return strings.HasPrefix(path, "node/") && !strings.HasSuffix(path, "_test.go") })
+	code := sources(t, func(path string) bool {
+		return strings.HasPrefix(path, "node/") && !strings.HasSuffix(path, "_test.go")
+	})
 	for _, row := range rpcspec.All {
 		if !row.Class.Writes() || row.Founding {
 			continue

@@ -28,6 +28,7 @@ func repeats(all int) int { return testkit.ByLevel(all/10, all/4, all) }
 // sample has the tests that run at the level quick: short ones, and at least one for each feature.
 var sample = strings.Fields(`
 	TestEveryNodeIssuesAndVerifies
+	TestANodeImplementsEachService
 	TestARevokedUsersTokensAreRefusedEverywhere
 	TestWhatFellDueWithoutALeaderIsRotatedByTheNext
 	TestWithoutAQuorumWritesFailInTimeAndVerificationsOnceTheStateIsOld
