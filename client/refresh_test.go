@@ -75,6 +75,10 @@ func TestBadRefreshInputIsRefused(t *testing.T) {
 			t.Errorf("%s: %v", field, err)
 		}
 	}
+	const advice = "options: a renewal cannot add a refresh token: pass WithRefresh to Issue"
+	if _, err := kq.Renew(ctx, plain, nil, client.WithRefresh(0, 0)); err == nil || !strings.HasSuffix(err.Error(), advice) {
+		t.Errorf("a renewal with WithRefresh: %v", err)
+	}
 	if _, err := kq.Renew(ctx, verifier(t, kq)(kq.Refresh(ctx, good)), nil); client.HTTPStatus(err) != 400 {
 		t.Errorf("a renewal: %v", err)
 	}

@@ -116,7 +116,7 @@ func (c *Client) Renew(ctx context.Context, v *Verified, claims any, options ...
 		return &Token{}, wrapError("Renew", err)
 	}
 	if asLogin(req) != nil {
-		return &Token{}, invalidArgument("options", "a idLifetime cannot add a refresh token: pass WithRefresh to Issue")
+		return &Token{}, invalidArgument("options", "a renewal cannot add a refresh token: pass WithRefresh to Issue")
 	}
 	req.User, req.Session, req.RenewsKeyId = v.User, v.Session, new(v.keyID())
 	likely, other := v.ttl()

@@ -46,8 +46,8 @@ type watchKey struct{ client *Client }
 // claims change. If the session cannot refresh, it is also cancelled when the token ends. Watch asks a node before it
 // returns. Call the returned function when the stream is over.
 //
-// context.Cause tells why the context was cancelled: ErrInvalidToken, or ErrUnavailable if no node gave a verdict for 5
-// s or the client was closed. If the watch cannot begin, the cause is an error as Verify returns it.
+// context.Cause tells why the context was cancelled: ErrInvalidToken, or ErrUnavailable if no node gave a verdict for
+// 5 s or the client was closed. If the watch cannot begin, the cause is an error as Verify returns it.
 //
 // While the client has a lease, the context is cancelled before the logout returns. Without one, as in a process that
 // is paused or cut off, it is cancelled later. Check is exact in both cases.
