@@ -343,8 +343,8 @@ func TestDamagedStructureIsNamed(t *testing.T) {
 		if native.Uint64(p) != id {
 			continue // it belongs to the page before
 		}
-		damage(id, "has the id of another page", func(p page) { p[1] ^= 1 })
-		damage(id, "has the id of another page", func(p page) { p[14] = 1 })
+		damage(id, "has a wrong id or length", func(p page) { p[1] ^= 1 })
+		damage(id, "has a wrong id or length", func(p page) { p[14] = 1 })
 		damage(id, "kind 3", func(p page) { p[8] = 3 })
 		damage(id, "kind ", func(p page) { p[10], p[11] = 0xff, 0xff })
 		damage(id, "points outside", func(p page) { p[pageHead+7] = 0x7f })

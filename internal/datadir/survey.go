@@ -126,7 +126,7 @@ func (w *walker) page(id uint64) (page, error) {
 	}
 	n := 1 + uint64(native.Uint32(head[12:]))
 	if native.Uint64(head[:]) != id || n > w.high-id {
-		return nil, fmt.Errorf("page %d has the id of another page", id)
+		return nil, fmt.Errorf("page %d has a wrong id or length", id)
 	}
 	for i := id; i < id+n; i++ {
 		if w.seen[i] {
