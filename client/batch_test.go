@@ -27,6 +27,8 @@ import (
 // distant is a node that answers after some time. The last part of a token says what it makes of it.
 type distant struct {
 	keyquorumv1connect.UnimplementedTokenServiceHandler
+	// always, if set, is the answer to Verify for any token.
+	always            *v1.VerifyResponse
 	away              time.Duration
 	requests, aborted atomic.Int32
 }
@@ -55,6 +57,9 @@ func (d *distant) answer(ctx context.Context) error {
 }
 
 func (d *distant) Verify(ctx context.Context, req *v1.VerifyRequest) (*v1.VerifyResponse, error) {
+	if d.always != nil {
+		return d.always, d.answer(ctx)
+	}
 	if strings.HasSuffix(req.GetToken(), ".new") {
 		time.Sleep(time.Second) // until the node has its key
 	}

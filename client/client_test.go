@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
 	"github.com/keyquorum/keyquorum/internal/testkit"
@@ -288,30 +286,9 @@ func TestTokensAreNotPrinted(t *testing.T) {
 	}
 }
 
-// answers is a transport that answers verifications like a node. It refuses all else.
-type answers func() *v1.VerifyResponse
-
-func (a answers) RoundTrip(r *http.Request) (*http.Response, error) {
-	w := httptest.NewRecorder()
-	if !strings.HasSuffix(r.URL.Path, "/Verify") {
-		http.NotFound(w, r)
-		return w.Result(), nil
-	}
-	body, err := proto.Marshal(a())
-	w.Header().Set("Content-Type", "application/proto")
-	_, _ = w.Write(body)
-	return w.Result(), err
-}
-
 // A verdict is accepted only if its user is the token's user.
 func TestAVerdictWithAnotherUserIsRefused(t *testing.T) {
-	kq, err := client.New(client.Config{WrapTransport: func(http.RoundTripper) http.RoundTripper {
-		return answers(func() *v1.VerifyResponse { return &v1.VerifyResponse{Valid: true, User: new("alice"), KeyId: new("k")} })
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer kq.Close()
+	kq, _ := (&distant{always: &v1.VerifyResponse{Valid: true, User: new("alice"), KeyId: new("k")}}).client(t)
 	for token, payload := range map[string]string{
 		"e30.eyJzdWIiOiJib2IifQ.c2ln":                 `{"sub":"bob"}`,
 		"e30.eyJzdWIiOiJhbGljZSJ9e30.c2ln":            `no base64url, as a whole`,
@@ -332,22 +309,17 @@ func TestAVerdictWithAnotherUserIsRefused(t *testing.T) {
 }
 
 func TestMalformedTokensAreNotSent(t *testing.T) {
-	kq, err := client.New(client.Config{WrapTransport: func(http.RoundTripper) http.RoundTripper {
-		return answers(func() *v1.VerifyResponse {
-			t.Error("a request reached the node")
-			return nil
-		})
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer kq.Close()
+	node := &distant{always: &v1.VerifyResponse{}}
+	kq, _ := node.client(t)
 	for _, token := range []string{
 		"", "nonsense", "a.b", "a.b.c.d", "a.b.c\n", "a.b.é", "a.b.\xff", "a. b.c", "a.b.c=", "a." + strings.Repeat("b", 9000) + ".c",
 	} {
 		if _, err := kq.Verify(t.Context(), token); !errors.Is(err, client.ErrInvalidToken) {
 			t.Errorf("%.20q: %v", token, err)
 		}
+	}
+	if node.requests.Load() > 0 {
+		t.Error("a request reached the node")
 	}
 }
 
