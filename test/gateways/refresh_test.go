@@ -141,7 +141,7 @@ func TestARefreshNeverUndoesALogInOrLogOut(t *testing.T) {
 func TestTheReferencePublishesTokenAndRevoke(t *testing.T) {
 	testkit.Full(t)
 	t.Parallel()
-	_, lines, _ := strings.Cut((&rig{TB: t}).read("../../docs/reference/gateway.md"), "```nginx\n")
+	_, lines, _ := strings.Cut((&rig{TB: t}).read(testkit.Root("docs/reference/gateway.md")), "```nginx\n")
 	lines, _, _ = strings.Cut(lines, "```")
 	p := proxies[0]
 	p.flags, p.changes = " --public-refresh", []string{"location / {", lines + "location / {"}

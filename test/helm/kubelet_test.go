@@ -13,6 +13,8 @@ import (
 	"time"
 
 	core "k8s.io/api/core/v1"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // stepTimeout limits each command, and each wait for a condition.
@@ -149,15 +151,14 @@ func (k *kubelet) awaitReady(pods ...*pod) {
 // await repeats a request until its status is 200.
 func (k *kubelet) await(p *pod, port, path, token string) {
 	k.Helper()
-	for deadline := time.Now().Add(stepTimeout); ; <-time.After(100 * time.Millisecond) {
-		status, body := p.get(port, path, token)
-		if status == http.StatusOK {
-			return
-		}
-		ended := status == 0 && k.docker("inspect", "--format", "{{.State.Running}}", p.id) != "true"
-		if ended || time.Now().After(deadline) {
-			k.Fatalf("%s%s: %d %s", p.id, path, status, body)
-		}
+	var status int
+	var body string
+	testkit.Poll(100*time.Millisecond, stepTimeout, func() bool {
+		status, body = p.get(port, path, token)
+		return status == http.StatusOK || status == 0 && k.docker("inspect", "--format", "{{.State.Running}}", p.id) != "true"
+	})
+	if status != http.StatusOK {
+		k.Fatalf("%s%s: %d %s", p.id, path, status, body)
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 	apps "k8s.io/api/apps/v1"
 	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 var image = flag.String("image", "", "the image to run the chart's pods with, as REPOSITORY:TAG")
@@ -68,14 +70,18 @@ func (r *release) operate(args ...string) string {
 	if len(args) > 0 {
 		spec.Containers[0].Args = args
 	}
-	for deadline := time.Now().Add(stepTimeout); ; <-time.After(time.Second) {
-		p := r.start("operator", "", *spec)
-		code := r.docker("wait", p.id)
-		if code == "0" || code != "3" && len(args) > 0 || time.Now().After(deadline) {
-			return r.finish(p, true)
+	var p *pod
+	if !testkit.Poll(time.Second, stepTimeout, func() bool {
+		p = r.start("operator", "", *spec)
+		if code := r.docker("wait", p.id); code == "0" || code != "3" && len(args) > 0 {
+			return true
 		}
 		r.Log(r.finish(p, false))
+		return false
+	}) {
+		r.Fatalf("%s did not succeed within %s", spec.Containers[0].Args, stepTimeout)
 	}
+	return r.finish(p, true)
 }
 
 func (r *release) expect(got, want string) {

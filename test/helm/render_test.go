@@ -22,6 +22,8 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // certificate has the fields of cert-manager's Certificate that the chart may use.
@@ -100,7 +102,7 @@ var (
 
 // render does what "helm template" does. Of the files of values, later ones override earlier ones.
 func render(release common.ReleaseOptions, files ...string) (manifest, error) {
-	chart, err := loader.Load("../../deploy/helm/keyquorum")
+	chart, err := loader.Load(testkit.Root("deploy/helm/keyquorum"))
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // kubectl is a shell function that stores the files of "kubectl -n auth create secret generic NAME --from-file=...".
@@ -28,13 +30,11 @@ const kubectl = `kubectl() {
 // createSecrets runs the manual's commands that create the Secrets, and returns the folder with the CA.
 func createSecrets(t *testing.T, secrets string) string {
 	t.Helper()
-	manual, err := os.ReadFile("../../docs/operating/kubernetes.md")
-	must(t, err)
-	bin, err := filepath.Abs("../../bin")
+	manual, err := os.ReadFile(testkit.Root("docs/operating/kubernetes.md"))
 	must(t, err)
 	commands := regexp.MustCompile("(?s)Create the Secrets\n.*?```sh\n(.*?)```").FindSubmatch(manual)[1]
 	shell := exec.CommandContext(t.Context(), "bash", "-euc", kubectl+string(commands))
-	shell.Dir, shell.Env = t.TempDir(), []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "SECRETS=" + secrets}
+	shell.Dir, shell.Env = t.TempDir(), []string{"PATH=" + filepath.Dir(testkit.Binary(t)) + ":" + os.Getenv("PATH"), "SECRETS=" + secrets}
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("the manual's commands: %v: %s", err, out)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
-const folder = "../../deploy/monitoring/"
+var folder = testkit.Root("deploy/monitoring") + "/"
 
 func TestMain(m *testing.M) { os.Exit(testkit.RealTime(m)) }
 
@@ -97,7 +97,7 @@ func selectors(t *testing.T) (all []string) {
 }
 
 func TestEveryMetricIsInTheReference(t *testing.T) {
-	reference := read(t, "../../docs/reference/metrics.md")
+	reference := read(t, testkit.Root("docs/reference/metrics.md"))
 	for _, s := range selectors(t) {
 		name, _, _ := strings.Cut(s, "{")
 		row := "| `" + name + "` |"
