@@ -33,6 +33,7 @@ func startGateway(t *testing.T, node, password string) string {
 		args[len(args)-1] = "--secret-file=" + file
 	}
 	cmd := exec.CommandContext(t.Context(), testkit.Binary(t), args...)
+	cmd.Env = []string{} // or a warning about a variable could be the first line
 	log, err := cmd.StderrPipe()
 	must(t, err)
 	must(t, cmd.Start())
