@@ -141,8 +141,7 @@ func TestARefreshNeverUndoesALogInOrLogOut(t *testing.T) {
 func TestTheReferencePublishesTokenAndRevoke(t *testing.T) {
 	testkit.Full(t)
 	t.Parallel()
-	_, lines, _ := strings.Cut((&rig{TB: t}).read(testkit.Root("docs/reference/gateway.md")), "```nginx\n")
-	lines, _, _ = strings.Cut(lines, "```")
+	lines := testkit.ReadPage(t, "docs/reference/gateway.md").Code(t, "", "nginx")[0]
 	p := proxies[0]
 	p.flags, p.changes = " --public-refresh", []string{"location / {", lines + "location / {"}
 	b := p.browse(t)

@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"testing"
 	"time"
 
@@ -30,10 +29,8 @@ const kubectl = `kubectl() {
 // createSecrets runs the manual's commands that create the Secrets, and returns the folder with the CA.
 func createSecrets(t *testing.T, secrets string) string {
 	t.Helper()
-	manual, err := os.ReadFile(testkit.Root("docs/operating/kubernetes.md"))
-	must(t, err)
-	commands := regexp.MustCompile("(?s)Create the Secrets\n.*?```sh\n(.*?)```").FindSubmatch(manual)[1]
-	shell := exec.CommandContext(t.Context(), "bash", "-euc", kubectl+string(commands))
+	commands := testkit.ReadPage(t, "docs/operating/kubernetes.md").Code(t, "2. Create the Secrets", "sh")[0]
+	shell := exec.CommandContext(t.Context(), "bash", "-euc", kubectl+commands)
 	shell.Dir, shell.Env = t.TempDir(), []string{"PATH=" + filepath.Dir(testkit.Binary(t)) + ":" + os.Getenv("PATH"), "SECRETS=" + secrets}
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("the manual's commands: %v: %s", err, out)
