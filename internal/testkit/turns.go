@@ -66,7 +66,7 @@ func lock(name string, mode lockMode) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Create(filepath.Join(dir, name+".lock")) //nolint:gosec // G304: in Go's own cache
+	f, err := os.Create(filepath.Join(dir, name+".lock"))
 	if err != nil {
 		return nil, err
 	}

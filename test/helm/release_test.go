@@ -1,7 +1,6 @@
 package helm
 
 import (
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -17,9 +16,10 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
+	"github.com/keyquorum/keyquorum/test/internal/image"
 )
 
-var image = flag.String("image", "", "the image to run the chart's pods with, as REPOSITORY:TAG")
+func TestMain(m *testing.M) { os.Exit(testkit.RealTime(m)) }
 
 // release is an installation of the chart.
 type release struct {
@@ -92,10 +92,7 @@ func (r *release) expect(got, want string) {
 }
 
 func TestTheLifeOfARelease(t *testing.T) {
-	repository, tag, given := strings.Cut(*image, ":")
-	if !given {
-		t.Skip("needs -image: run make helm-test")
-	}
+	repository, tag, _ := strings.Cut(image.Build(t, "keyquorum-helm:test"), ":")
 	values := []string{fmt.Sprintf("image: {repository: %s, tag: %s}", repository, tag), options}
 	r := &release{kubelet: newKubelet(t)}
 	ca := createSecrets(t, r.secrets)
