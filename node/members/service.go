@@ -131,7 +131,8 @@ var (
 	// found a second cluster.
 	errAwaitingPeers = fmt.Errorf("%w: this node was restarted, and too few of the other members have answered yet", fault.ErrNoLeader)
 	// errNoCluster is for a node that has never been in a cluster.
-	errNoCluster = fmt.Errorf("%w: run \"keyquorum init\" at one node, once, or check that this node can reach the others", fault.ErrNotFounded)
+	errNoCluster = fmt.Errorf("%w: if the cluster exists, check that this node can reach the others and has their keyring; "+
+		"for a new cluster, run \"keyquorum init\" at one node, once", fault.ErrNotFounded)
 )
 
 // Unfounded returns why there is no cluster in the node's state: it is in none, or it was restarted and has yet to hear how much of

@@ -1,4 +1,4 @@
-// A web application with log-in and log-out, for Node 18 or later. See docs/guides/gateway.md.
+// A web application with login and logout, for Node 18 or later. See docs/guides/gateway.md.
 const { createServer } = require("node:http");
 const { randomUUID } = require("node:crypto");
 const { text } = require("node:stream/consumers");

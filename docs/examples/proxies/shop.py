@@ -1,4 +1,4 @@
-"""A web application with log-in and log-out, for Python 3.11 or later. See docs/guides/gateway.md."""
+"""A web application with login and logout, for Python 3.11 or later. See docs/guides/gateway.md."""
 import html, http.client, json, logging, os, secrets, ssl, urllib.parse, urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 

@@ -132,7 +132,7 @@ func printStatus(out *cli.Printer, res *v1.StatusResponse) {
 		{"leader", cmp.Or(NameOf(res.GetMembers(), res.GetLeaderId()), "unknown to this node")},
 		{"term", strconv.FormatUint(res.GetTerm(), 10)},
 		{"revision", strconv.FormatUint(res.GetRevision(), 10)},
-		{"sessions", fmt.Sprintf("%d, with %d keys", res.GetSessions(), res.GetKeys())},
+		{"sessions", fmt.Sprintf("%d, with %d %s", res.GetSessions(), res.GetKeys(), cli.Plural(int(res.GetKeys()), "key", "keys"))},
 		{"format", format},
 		{"time", now},
 		{"seen by", res.GetNode().GetName()},

@@ -212,7 +212,7 @@ func (d *startDir) checkIntact(serve *run.Serve) error {
 	if d.established() && !cli.HasNode(serve.DataDir) {
 		return fmt.Errorf(`the node's data is missing from %s: check that its disk is mounted. If it is lost, run `+
 			`"keyquorum serve --config %s" once: the node then rejoins the others, or waits for `+
-			`"keyquorum init --from BACKUP". For a new cluster, name another folder`,
+			`"keyquorum init --from BACKUP" (docs/runbooks/restore-single-node.md). For a new cluster, name another folder`,
 			serve.DataDir, d.in(firstNode, serveSettings))
 	}
 	return nil
