@@ -11,10 +11,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	"github.com/keyquorum/keyquorum/test/e2e"
+	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
 const gatewaySecret = "the-secret-of-the-gateway"
@@ -56,13 +58,7 @@ func (g *generation) serve(t *testing.T, program string, args ...string) httpSer
 	address := e2e.FreeAddress("127.0.0.1")
 	cmd := exec.Command(program, append(args, address)...)
 	cmd.Env, cmd.Stderr = g.env, t.Output()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-	})
+	t.Cleanup(process.Launch(t, cmd, syscall.SIGKILL).Kill)
 	s := httpService("http://" + address)
 	testkit.Await(t, program+" to listen", func() bool {
 		_, err := s.post(t.Context(), "/auth", "", http.StatusUnauthorized)

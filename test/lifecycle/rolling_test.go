@@ -41,8 +41,12 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Run(from.Version, func(t *testing.T) {
 			r := startRollout(t, released.Get(t, from.Version))
 			r.replaceTheBinaries()
-			r.roll("back", r.old, r.Nodes...)
-			r.roll("forward again", r.current, r.Nodes...)
+			returning := r.Nodes
+			if from.Version != released.Latest() {
+				returning = r.Nodes[:testkit.ByLevel(1, 1, len(r.Nodes))]
+			}
+			r.roll("back", r.old, returning...)
+			r.roll("forward again", r.current, returning...)
 			r.upgrade()
 			r.load.Stop()
 			r.oldCallersLogOut()

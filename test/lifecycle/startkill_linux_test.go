@@ -25,10 +25,12 @@ func TestStartRecoversFromAKillAtEverySync(t *testing.T) {
 		t.Fatal("the trace has missed some")
 	}
 	const lanes = 12 // most of the time, the nodes wait for an election
+	// Only the level deep kills at every sync. An odd step reaches both syncs of the pairs.
+	step := testkit.ByLevel(3, 3, 1)
 	var all sync.WaitGroup
 	for lane := range lanes {
 		all.Go(func() {
-			for n := lane + 1; n <= syncs; n += lanes {
+			for n := lane*step + 1; n <= syncs; n += lanes * step {
 				t.Run(strconv.Itoa(n), func(t *testing.T) {
 					s := newStartSite(t)
 					s.killAtSync(n)
