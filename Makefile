@@ -390,11 +390,15 @@ compat: api-breaking proto-breaking ## Fail if a released Go name, proto field, 
 
 # apidiff exits with 0 whatever it finds. The variables are those of `make build`, to share its compiled packages.
 apidiff = CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' $(APIDIFF) -m
+# No program can import a command, or a package that has only tests. This prints how apidiff's lines about them begin.
+unimportable = $(GO) list -f '{{if or (eq .Name "main") (not .GoFiles)}}{{.ImportPath}}{{end}}' ./... | \
+	awk '{ print "^- package " $$0 ":"; sub("^$(MODULE)/", ""); print "^- [.]/" $$0 "[.]" }'
 
 .PHONY: api-breaking
 api-breaking: $(APIDIFF) ## Fail if the exported Go API has an incompatible change since RELEASED
-	@old=$$($(checkout) $(RELEASED)); (cd "$$old" && $(apidiff) -w bin/api $(MODULE)); \
-	broken=$$($(apidiff) -incompatible "$$old/bin/api" $(MODULE)); echo "$${broken:-The Go API is compatible.}"; [[ -z $$broken ]]
+	@old=$$($(checkout) $(RELEASED)); (cd "$$old" && $(apidiff) -w bin/api $(MODULE) && $(unimportable) >bin/ignored); \
+	changes=$$($(apidiff) -incompatible "$$old/bin/api" $(MODULE)); \
+	broken=$$(grep -v -f "$$old/bin/ignored" <<<"$$changes" || true); echo "$${broken:-The Go API is compatible.}"; [[ -z $$broken ]]
 
 .PHONY: proto-breaking
 proto-breaking: $(BUF) ## Fail if the protos have an incompatible change since RELEASED
