@@ -81,9 +81,12 @@ func (s *oldSite) run(at string, args ...string) string {
 // awaitVoters waits until a command lists three voters.
 func (s *oldSite) awaitVoters(at string, args ...string) {
 	s.t.Helper()
-	testkit.Await(s.t, "three voters", func() bool {
-		out, _ := s.command(s.t.Context(), at, append(args, "--json")...).Output()
-		return bytes.Count(out, []byte(`"VOTER"`)) == 3
+	testkit.Eventually(s.t, func() error {
+		out, err := s.command(s.t.Context(), at, append(args, "--json")...).CombinedOutput()
+		if bytes.Count(out, []byte(`"VOTER"`)) != 3 {
+			return fmt.Errorf("%s does not list three voters (%v):\n%s", args, err, out)
+		}
+		return nil
 	})
 }
 
