@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keyquorum/keyquorum/fsm"
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/node/internal/overdue"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // Run works until ctx ends, or until an error after which the node must not continue, which it returns. Before it returns, it stops

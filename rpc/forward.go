@@ -14,6 +14,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/internal/rpcspec"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -174,20 +175,14 @@ const retryInterval = 250 * time.Millisecond
 // It returns false at the time until, or if ctx ends.
 func (l *Leader) awaitElection(ctx context.Context, until time.Time, leader string) bool {
 	again := time.Now().Add(retryInterval)
-	poll := time.NewTicker(20 * time.Millisecond) // not more often, as many requests can wait
-	defer poll.Stop()
-	for {
-		select {
-		case <-ctx.Done():
+	for range pace.Every(ctx, 20*time.Millisecond) { // not more often, as many requests can wait
+		now, id := time.Now(), l.Current()
+		switch {
+		case !now.Before(until):
 			return false
-		case now := <-poll.C:
-			id := l.Current()
-			switch {
-			case !now.Before(until):
-				return false
-			case id != "" && (id != leader || !now.Before(again)), l.Isolated(), l.Serving() != nil:
-				return true
-			}
+		case id != "" && (id != leader || !now.Before(again)), l.Isolated(), l.Serving() != nil:
+			return true
 		}
 	}
+	return false
 }

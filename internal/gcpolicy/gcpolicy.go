@@ -5,6 +5,7 @@
 package gcpolicy
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"math"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 const (
@@ -37,11 +40,11 @@ func Start(log *slog.Logger) (stop func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}
-	stopped := make(chan struct{})
+	ctx, cancel := context.WithCancel(context.Background()) //nolint:forbidigo // the policy applies until it is stopped
 	var pacing sync.WaitGroup
-	pacing.Go(func() { pace(stopped) })
+	pacing.Go(func() { adjust(ctx) })
 	return func() {
-		close(stopped)
+		cancel()
 		pacing.Wait()
 	}
 }
@@ -55,17 +58,10 @@ func limitToContainer(log *slog.Logger) {
 	}
 }
 
-func pace(stopped <-chan struct{}) {
+func adjust(ctx context.Context) {
 	current := percent(scanned())
 	defer debug.SetGCPercent(debug.SetGCPercent(current))
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-stopped:
-			return
-		case <-tick.C:
-		}
+	for range pace.Every(ctx, interval) {
 		// A change stops the world, so small ones are left out.
 		if next := percent(scanned()); next*10 < current*9 || next*10 > current*11 {
 			current = next

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // ErrClosed means that the Gossip was closed.
@@ -123,10 +125,8 @@ func (g *Gossip) begin(ctx context.Context) error {
 func (g *Gossip) awaitName(ctx context.Context) {
 	warned := false
 	for wait := g.intervals.retryMin; g.list == nil; wait = min(2*wait, g.intervals.retryMax) {
-		select {
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, jitter(wait)) {
 			return
-		case <-time.After(jitter(wait)):
 		}
 		looking, cancel := context.WithTimeout(ctx, g.intervals.resolve)
 		err := g.begin(looking)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // joinsAtOnce bounds how many nodes are tried at the same time, so that dead ones do not hold up live ones.
@@ -29,10 +31,8 @@ func (g *Gossip) keepJoining(ctx context.Context) {
 			backoff = g.intervals.retryMin
 		}
 		warned = g.report(ctx, err, warned)
-		select {
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, jitter(wait)) {
 			return
-		case <-time.After(jitter(wait)):
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // maxGone limits how many missing nodes are remembered. The oldest are forgotten first.
@@ -63,7 +65,7 @@ func (r *roster) NotifyLeave(n *memberlist.Node) {
 		}))
 	}
 	r.mu.Unlock()
-	r.signal()
+	pace.Wake(r.changed)
 }
 
 func (r *roster) note(n *memberlist.Node) {
@@ -82,14 +84,7 @@ func (r *roster) note(n *memberlist.Node) {
 	delete(r.gone, n.Name)
 	r.mu.Unlock()
 	if !was || before != next {
-		r.signal()
-	}
-}
-
-func (r *roster) signal() {
-	select {
-	case r.changed <- struct{}{}:
-	default:
+		pace.Wake(r.changed)
 	}
 }
 

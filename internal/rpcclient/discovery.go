@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/pace"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -51,12 +52,7 @@ func (c *Client) discover(ctx context.Context) {
 }
 
 // lookUpSoon makes discover start the next look-up.
-func (c *Client) lookUpSoon() {
-	select {
-	case c.urgent <- struct{}{}:
-	default:
-	}
-}
+func (c *Client) lookUpSoon() { pace.Wake(c.urgent) }
 
 // noLookups reports whether the client does not look up the members.
 func (c *Client) noLookups() bool { return c.noDiscovery || c.life.Err() != nil }

@@ -16,6 +16,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keyquorum/keyquorum/internal/pace"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -128,15 +129,8 @@ func (s *stream) enqueue(c *streamedCall) bool {
 	}
 	s.lastID++
 	c.msg.Id, s.pending[s.lastID], s.unsent = s.lastID, c, append(s.unsent, c)
-	s.wake()
+	pace.Wake(s.ready)
 	return true
-}
-
-func (s *stream) wake() {
-	select {
-	case s.ready <- struct{}{}:
-	default:
-	}
 }
 
 // giveUp abandons a call whose context has ended, and returns its error.
@@ -153,7 +147,7 @@ func (s *stream) giveUp(c *streamedCall, begun time.Time, cause error) error {
 		s.unsent = slices.DeleteFunc(s.unsent, func(other *streamedCall) bool { return other == c })
 	} else if code == connect.CodeCanceled { // the node knows the deadline
 		s.canceled = append(s.canceled, c.msg.GetId())
-		s.wake()
+		pace.Wake(s.ready)
 	}
 	delete(s.pending, c.msg.GetId())
 	s.endIfDone()
@@ -236,7 +230,7 @@ func (s *stream) take() *v1.StreamRequest {
 	s.unsent = slices.Delete(s.unsent, 0, len(msg.GetCalls()))
 	n := min(len(s.canceled), maxCalls)
 	if msg.Canceled, s.canceled = s.canceled[:n], s.canceled[n:]; len(s.unsent)+len(s.canceled) > 0 {
-		s.wake()
+		pace.Wake(s.ready)
 	}
 	return msg
 }

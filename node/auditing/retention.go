@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // retainer is a Store that deletes old records, as auditfile.Store does.

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // AwaitLeadership waits until this node has applied all that was committed before it led. It returns false if this node does not

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/node/peers"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // Run runs the rounds, one at a time, until ctx ends. From then on, the state counts as stale. It returns nil, and may be called once.

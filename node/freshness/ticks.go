@@ -9,7 +9,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // The leader waits max-staleness/holdDivisor for other regular requests that can share a tick. So a large cluster costs as much as a

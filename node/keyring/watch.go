@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/internal/seal"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
 )
 
 // Watcher reloads the keyring at intervals, and applies added and dropped master keys. On an error, the node keeps the current

@@ -14,8 +14,8 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/node/consensus/raftnet"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
 	"github.com/keyquorum/keyquorum/node/keyring"
 	"github.com/keyquorum/keyquorum/node/peers"
 	"github.com/keyquorum/keyquorum/node/timing"

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/node/peers"
 )
 

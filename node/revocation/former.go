@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // checkInterval is the time between two checks of the former members.

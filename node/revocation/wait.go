@@ -8,7 +8,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // wait is one revocation's wait for one member.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
-	"github.com/keyquorum/keyquorum/node/internal/pace"
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 const (

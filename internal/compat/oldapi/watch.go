@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/keyquorum/keyquorum/internal/pace"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	today "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
@@ -48,10 +49,8 @@ func (p poller) stream(
 			req.From = records[len(records)-1].GetSequence() + 1
 			continue
 		}
-		select {
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, watchInterval) {
 			return ctx.Err()
-		case <-time.After(watchInterval):
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/pace"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -106,7 +107,7 @@ func (c *AuditRecords) Run(ctx context.Context, s *cli.Session) error {
 			warnOfGap(s, req.GetFrom(), last)
 			return nil
 		}
-		if len(page.GetRecords()) == 0 && cli.Sleep(ctx, time.Second) != nil {
+		if len(page.GetRecords()) == 0 && !pace.Sleep(ctx, time.Second) {
 			return nil // the user has ended it
 		}
 	}

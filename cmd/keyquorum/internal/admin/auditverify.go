@@ -15,6 +15,7 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/audit"
 	"github.com/keyquorum/keyquorum/internal/auditfile"
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -142,8 +143,8 @@ func (c *auditVerifyCommand) read(ctx context.Context, upTo uint64) (*auditfile.
 		if err != nil || chain.Fault != nil || chain.Last() >= upTo || time.Now().After(until) {
 			return chain, err
 		}
-		if err := cli.Sleep(ctx, cli.RetryPause); err != nil {
-			return nil, err
+		if !pace.Sleep(ctx, cli.RetryPause) {
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -197,8 +198,8 @@ func (c *auditVerifyCommand) majorityHash(ctx context.Context, members []*v1.Mem
 		if late {
 			return "", fmt.Errorf("%w: no majority of the members agrees on audit record %d%s", rpcclient.ErrUnavailable, sequence, told.String())
 		}
-		if err := cli.Sleep(ctx, cli.RetryPause); err != nil {
-			return "", err
+		if !pace.Sleep(ctx, cli.RetryPause) {
+			return "", ctx.Err()
 		}
 	}
 }

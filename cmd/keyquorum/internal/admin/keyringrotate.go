@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -66,8 +67,8 @@ func (c *keyringRotateCommand) await(ctx context.Context, s *cli.Session, id uin
 			s.Err.Printf("%s\n", progress)
 			printed = progress
 		}
-		if err := cli.Sleep(ctx, time.Second); err != nil {
-			return nil, err
+		if !pace.Sleep(ctx, time.Second) {
+			return nil, ctx.Err()
 		}
 	}
 }

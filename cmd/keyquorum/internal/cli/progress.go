@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 const progressInterval = 2 * time.Second
@@ -29,7 +31,7 @@ func StartProgress(s *Session, step string) *Progress {
 }
 
 func (p *Progress) print(ctx context.Context, out *Printer) {
-	for start := time.Now(); Sleep(ctx, progressInterval) == nil; {
+	for start := time.Now(); pace.Sleep(ctx, progressInterval); {
 		step, elapsed := *p.step.Load(), time.Since(start).Round(time.Second)
 		if mib := p.bytes.Load() >> 20; mib > 0 {
 			out.Printf("%s: %d MiB (%v)\n", step, mib, elapsed)

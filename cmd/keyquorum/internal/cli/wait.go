@@ -6,18 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
-
-// Sleep waits for d. If ctx ends before, it returns the error of ctx.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
 
 // Poll calls done until it returns true or ctx ends.
 func Poll(ctx context.Context, what string, done func() (bool, error)) error {
@@ -26,8 +17,8 @@ func Poll(ctx context.Context, what string, done func() (bool, error)) error {
 		if yes {
 			return nil
 		}
-		if ended := Sleep(ctx, 5*time.Millisecond); ended != nil {
-			return errors.Join(fmt.Errorf("timeout while waiting for %s: %w", what, ended), err)
+		if !pace.Sleep(ctx, 5*time.Millisecond) {
+			return errors.Join(fmt.Errorf("timeout while waiting for %s: %w", what, ctx.Err()), err)
 		}
 	}
 }
@@ -42,7 +33,7 @@ var ErrNotReady = errors.New("not ready yet")
 func Persist[T any](waiting context.Context, try func() (T, error)) (T, error) {
 	for {
 		res, err := try()
-		if !IsAny(err, rpcclient.ErrUnavailable, rpcclient.ErrDeadlineExceeded, rpcclient.ErrOutcomeUnknown, ErrNotReady) || Sleep(waiting, RetryPause) != nil {
+		if !IsAny(err, rpcclient.ErrUnavailable, rpcclient.ErrDeadlineExceeded, rpcclient.ErrOutcomeUnknown, ErrNotReady) || !pace.Sleep(waiting, RetryPause) {
 			return res, err
 		}
 	}

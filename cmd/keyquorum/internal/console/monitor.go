@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -48,13 +49,8 @@ func (m *monitor) run(ctx context.Context) {
 	defer m.closeExcept(nil)
 	m.poll(ctx)
 	close(m.polled)
-	for tick := time.Tick(pollEvery); ; {
-		select {
-		case <-tick:
-			m.poll(ctx)
-		case <-ctx.Done():
-			return
-		}
+	for range pace.Every(ctx, pollEvery) {
+		m.poll(ctx)
 	}
 }
 

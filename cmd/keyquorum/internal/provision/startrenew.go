@@ -8,14 +8,14 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/certs"
+	"github.com/keyquorum/keyquorum/internal/pace"
 )
 
 // keepRenewing checks every minute, because a corrected clock or a resumed machine can make a certificate invalid at
 // any moment.
 func (d *startDir) keepRenewing(ctx context.Context, log *slog.Logger) error {
-	for cli.Sleep(ctx, time.Minute) == nil {
+	for pace.Sleep(ctx, time.Minute) {
 		d.renew(log)
 	}
 	return ctx.Err()

@@ -19,6 +19,7 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/gcpolicy"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/server"
 	"github.com/keyquorum/keyquorum/node"
@@ -175,7 +176,7 @@ func retry[T any](ctx context.Context, log *slog.Logger, what string, temporary 
 			logged = err.Error()
 			log.Warn("cannot start yet, will retry", "waiting_for", what, "error", err)
 		}
-		if cli.Sleep(ctx, pause) != nil {
+		if !pace.Sleep(ctx, pause) {
 			return got, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
@@ -55,12 +56,7 @@ func Watch(ctx context.Context, loaded []File, receiver Receiver) {
 		names = append(names, f.Name)
 	}
 	seen, pending, wait := loaded, false, time.Duration(0)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pollInterval):
-		}
+	for pace.Sleep(ctx, pollInterval) {
 		files, err := Read(names)
 		if !slices.EqualFunc(files, seen, func(a, b File) bool { return bytes.Equal(a.Text, b.Text) }) {
 			seen, pending, wait = files, true, settleTime(loaded, files)

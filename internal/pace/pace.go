@@ -1,4 +1,4 @@
-// Package pace times the background work of a node: loops that run at intervals, and pauses that end with a context.
+// Package pace times background work: loops that run at intervals, and pauses that end with a context.
 package pace
 
 import (
