@@ -205,7 +205,7 @@ func TestEachRPCIsOnlyForTheRolesInItsRow(t *testing.T) {
 // tokenOf returns a token of a user, signed with some key.
 func tokenOf(user string) string {
 	now := time.Unix(1_800_000_000, 0)
-	key, err := secret.NewKey(make([]byte, secret.KeySize))
+	key, err := secret.Own(make([]byte, secret.KeySize))
 	if err != nil {
 		panic(err)
 	}

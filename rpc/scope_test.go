@@ -42,7 +42,7 @@ func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
 
 // RefreshTokenOf returns a refresh token of a user, under some secret.
 func RefreshTokenOf(user string) string {
-	key, err := secret.NewKey(make([]byte, secret.KeySize))
+	key, err := secret.Own(make([]byte, secret.KeySize))
 	if err != nil {
 		panic(err)
 	}

@@ -10,6 +10,7 @@
 package auditfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -81,12 +82,8 @@ type segment struct {
 
 // Open opens a directory, and creates it if it is missing. It checks all of the newest file, and both ends of the others.
 func Open(dir string, o Options) (*Store, error) {
-	if o.MaxSize == 0 {
-		o.MaxSize = 64 << 20
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.MaxSize = cmp.Or(o.MaxSize, 64<<20)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Open == nil {
 		o.Open = func(path string) (File, error) { return plainfile.OpenFile(path, os.O_RDWR, 0o600) }
 	}

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -159,9 +160,7 @@ func (r Request) check() error {
 
 // Issue makes a key and a certificate.
 func (c *CA) Issue(r Request) (*Pair, error) {
-	if r.ValidFor == 0 {
-		r.ValidFor = year
-	}
+	r.ValidFor = cmp.Or(r.ValidFor, year)
 	if err := r.check(); err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -72,9 +73,7 @@ type Dir struct {
 // Open opens the data directory at path, and creates it if it is missing. Its parent must exist. The error says what is wrong
 // and what to do, and wraps ErrInUse, ErrFormat, ErrDamaged or ErrPermissions if one of them is the reason.
 func Open(path string, o Options) (*Dir, error) {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	abs, err := filepath.Abs(path)
 	if err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)

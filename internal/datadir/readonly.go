@@ -71,9 +71,6 @@ func (r *ReadOnly) hold() (err error) {
 // ID returns the member's UUID.
 func (r *ReadOnly) ID() string { return r.dir.ID() }
 
-// Audit returns the path of the folder for audit files.
-func (r *ReadOnly) Audit() string { return r.dir.Audit() }
-
 // CheckKeyring returns an error that wraps fault.ErrKeyring if the node ran with another keyring.
 func (r *ReadOnly) CheckKeyring(k Keyring) error {
 	if err := r.dir.checkProofs(k); err != nil {

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -68,12 +69,8 @@ type Store struct {
 // OpenStore opens the store at path, or creates it; its directory must exist. A node uses Dir.OpenStore instead. The error
 // wraps ErrInUse, ErrDamaged or ErrFormat if one of them is the reason. Nothing was changed then.
 func OpenStore(path string, o StoreOptions) (*Store, error) {
-	if o.syncLimit == 0 {
-		o.syncLimit = defaultSyncLimit
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.syncLimit = cmp.Or(o.syncLimit, defaultSyncLimit)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	alarm := once(func(err error) {
 		o.Logger.Error("the Raft store cannot be used any more", "error", err)
 		if o.OnHang != nil {

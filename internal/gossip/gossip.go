@@ -68,9 +68,7 @@ func New(cfg Config) (*Gossip, error) {
 }
 
 func start(cfg Config, in intervals, tune func(*memberlist.Config)) (*Gossip, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
@@ -86,16 +84,10 @@ func start(cfg Config, in intervals, tune func(*memberlist.Config)) (*Gossip, er
 	if g.transport, err = listenAt(at, log.New(g.logs, "", 0)); err != nil {
 		return nil, err
 	}
-	if err := g.begin(ctx); err != nil && !isLookUp(err) {
+	if err := g.begin(ctx); err != nil && !errors.As(err, new(*net.DNSError)) { // a failed lookup may succeed later
 		return nil, errors.Join(err, g.transport.Shutdown())
 	}
 	return g, nil
-}
-
-// isLookUp reports whether err is a failed DNS lookup, which may succeed later.
-func isLookUp(err error) bool {
-	_, is := errors.AsType[*net.DNSError](err)
-	return is
 }
 
 // begin looks the advertised name up, and starts memberlist, which cannot change its address later.

@@ -3,6 +3,7 @@
 package refusal
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
 	"slices"
@@ -59,9 +60,7 @@ var hungUp = []string{
 
 // New returns a Log that writes to log, if that is not nil, and registers keyquorum_refused_total in reg.
 func New(log *slog.Logger, reg prometheus.Registerer) *Log {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	l := &Log{log: log, open: make(map[Kind]*sum), total: promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 		Name: "keyquorum_refused_total", Help: "Callers and connections that were refused, by kind.",
 	}, []string{"kind"})}

@@ -67,7 +67,7 @@ func TestEachRequestHasTheAPIToken(t *testing.T) {
 			f.secure(ca, certs.Anyone)
 			auth := &tokenCheck{accepted: tokenOne}
 			f.intercept = auth.intercept
-			c := f.own(rpcclient.WithTLS(tlsFiles(certFiles(t, nil, ca))), option)
+			c := f.own(rpcclient.WithTLS(certFiles(t, nil, ca)), option)
 			for _, call := range methods {
 				must(t, call(t.Context(), c))
 			}
@@ -90,7 +90,7 @@ func TestAnAPITokensFileIsReadAgain(t *testing.T) {
 		f.secure(ca, certs.Anyone)
 		auth := &tokenCheck{accepted: tokenOne}
 		f.intercept = auth.intercept
-		c := f.own(rpcclient.WithTLS(tlsFiles(certFiles(t, nil, ca))), rpcclient.WithAPITokenFile(path))
+		c := f.own(rpcclient.WithTLS(certFiles(t, nil, ca)), rpcclient.WithAPITokenFile(path))
 		verify(t, c)
 
 		must(t, os.WriteFile(path, []byte(tokenTwo), 0o600))
@@ -213,7 +213,7 @@ func TestAnAPITokenIsNeverPrinted(t *testing.T) {
 			}
 		})
 		option := rpcclient.WithAPIToken(tokenOne)
-		c := f.own(rpcclient.WithTLS(tlsFiles(certFiles(t, nil, ca))), option, rpcclient.WithInterceptors(spy), rpcclient.InOrder())
+		c := f.own(rpcclient.WithTLS(certFiles(t, nil, ca)), option, rpcclient.WithInterceptors(spy), rpcclient.InOrder())
 		verify(t, c)
 		auth.accept(tokenTwo)
 		err := methods["Verify"](t.Context(), c)

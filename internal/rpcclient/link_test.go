@@ -123,7 +123,7 @@ func TestAStreamIsReplacedWithTheAPIToken(t *testing.T) {
 		ca := newCA(t)
 		f.secure(ca, certs.Anyone)
 		f.intercept = new(fakeStreams).intercept
-		c := f.own(rpcclient.WithTLS(tlsFiles(certFiles(t, nil, ca))), rpcclient.WithAPITokenFile(file),
+		c := f.own(rpcclient.WithTLS(certFiles(t, nil, ca)), rpcclient.WithAPITokenFile(file),
 			rpcclient.WithStreams())
 		for _, token := range []string{tokenOne, tokenTwo} {
 			must(t, os.WriteFile(file, []byte(token), 0o600))

@@ -51,7 +51,7 @@ type config struct {
 func (c *config) open() (source *certs.Source, token *apiToken, err error) {
 	var faults []error
 	if c.tls != nil {
-		if source, err = certs.Open(certs.Files{CA: c.tls.CA, Certificate: c.tls.Certificate, Key: c.tls.Key}, certs.Options{}); err != nil {
+		if source, err = certs.Open(*c.tls, certs.Options{}); err != nil {
 			faults = append(faults, fmt.Errorf("TLS: %w", err))
 		}
 	}
@@ -78,16 +78,8 @@ func WithDialer(dial func(ctx context.Context, network, address string) (net.Con
 	return func(c *config) { c.dial = dial }
 }
 
-// TLSFiles has the paths of PEM files. Links are followed each time, so it works with directories that are replaced by changing a link,
-// such as those of Kubernetes secrets.
-type TLSFiles struct {
-	// CA has the certificates of the CAs that sign the nodes' certificates, and nothing else. It is required.
-	CA string
-	// Certificate has the client's certificate, with the URIs keyquorum://ROLE/NAME that identify it, and the intermediate certificates.
-	// Key has its private key; only its owner and group may be able to read it. Both are empty for a client that uses an API token, or no
-	// credentials.
-	Certificate, Key string
-}
+// TLSFiles has the paths of the client's PEM files. CA is required, and has only the CAs that sign the nodes' certificates.
+type TLSFiles = certs.Files
 
 // WithTLS uses TLS 1.3. A node must have a certificate of one of the CAs, for the host in its address, with the role node. The files are
 // checked for changes every ten seconds while the client makes connections. New connections use the new files, if all of them are valid.

@@ -118,10 +118,6 @@ func (f *testCluster) secure(ca *certs.CA, who certs.Callers) []certs.Files {
 	return all
 }
 
-func tlsFiles(f certs.Files) rpcclient.TLSFiles {
-	return rpcclient.TLSFiles{CA: f.CA, Certificate: f.Certificate, Key: f.Key}
-}
-
 // own returns a client with its own transport, which is configured with all nodes.
 func (f *testCluster) own(opts ...rpcclient.Option) *rpcclient.Client {
 	f.t.Helper()
@@ -152,7 +148,7 @@ func TestMutualTLS(t *testing.T) {
 		late.restart(serverTLS(t, certFiles(t, nodeLeaf(t, ca, "n3", 0), ca), certs.Identified))
 		f.setMembers(f.nodes...)
 		f.nodes = f.nodes[:2]
-		c := f.own(rpcclient.WithTLS(tlsFiles(certFiles(t, appLeaf(t, ca, 0), ca))))
+		c := f.own(rpcclient.WithTLS(certFiles(t, appLeaf(t, ca, 0), ca)))
 		for range 50 {
 			verify(t, c)
 		}
@@ -210,7 +206,7 @@ func TestATLSErrorIsExplainedAndNothingWasSent(t *testing.T) {
 			s.files = certFiles(t, appLeaf(t, s.ca, 0), s.ca)
 			f.secure(s.ca, certs.Identified)
 			harm(t, s)
-			c := f.own(rpcclient.WithTLS(tlsFiles(s.files)), rpcclient.InOrder())
+			c := f.own(rpcclient.WithTLS(s.files), rpcclient.InOrder())
 			if strings.Contains(told, "(tls: bad certificate): it has expired") {
 				rest(4 * time.Hour) // the client exists already
 			}
@@ -244,7 +240,7 @@ func TestANewCAUnderLoad(t *testing.T) {
 		old, next := newCA(t), newCA(t)
 		nodes := f.secure(old, certs.Identified)
 		mine := certFiles(t, appLeaf(t, old, 0), old)
-		c := f.own(rpcclient.WithTLS(tlsFiles(mine)))
+		c := f.own(rpcclient.WithTLS(mine))
 		var mu sync.Mutex
 		var issuer []byte // the issuer of the certificate that the client last sent
 		f.intercept = func(_ http.ResponseWriter, r *http.Request) bool {
@@ -308,7 +304,7 @@ func TestADeadConnectionIsClosed(t *testing.T) {
 		f.secure(ca, certs.Identified)
 		var open atomic.Int32
 		dial := f.net.Dialer("app")
-		c := f.own(rpcclient.WithTLS(tlsFiles(certFiles(t, appLeaf(t, ca, 0), ca))), rpcclient.InOrder(),
+		c := f.own(rpcclient.WithTLS(certFiles(t, appLeaf(t, ca, 0), ca)), rpcclient.InOrder(),
 			rpcclient.WithDialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 				conn, err := dial(ctx, network, address)
 				if err != nil {
@@ -339,7 +335,7 @@ func TestAHangingTLSHandshakeIsUnavailable(t *testing.T) {
 		l, err := f.net.Listen("n1:7400")
 		must(t, err)
 		t.Cleanup(func() { l.Close() })
-		c := f.own(rpcclient.WithTLS(tlsFiles(certFiles(t, nil, ca))), rpcclient.InOrder())
+		c := f.own(rpcclient.WithTLS(certFiles(t, nil, ca)), rpcclient.InOrder())
 		begun := time.Now()
 		err = methods["Rotate"](t.Context(), c)
 		if took := time.Since(begun); !errors.Is(err, rpcclient.ErrUnavailable) || !strings.Contains(err.Error(), "timeout during the TLS handshake") || took > 6*time.Second {
@@ -350,7 +346,7 @@ func TestAHangingTLSHandshakeIsUnavailable(t *testing.T) {
 
 func TestOptionsThatContradictTLSAreReported(t *testing.T) {
 	ca := newCA(t)
-	good := tlsFiles(certFiles(t, appLeaf(t, ca, 0), ca))
+	good := certFiles(t, appLeaf(t, ca, 0), ca)
 	for _, c := range []struct {
 		addrs []string
 		opts  []rpcclient.Option

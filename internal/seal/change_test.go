@@ -101,7 +101,7 @@ func TestRotateAddsAKeyThatIsNotPrimaryYet(t *testing.T) {
 	}
 	one, _ := after.Open("ada", random, sealed)
 	two, err := after.Open("ada", random, again)
-	if err != nil || !one.Equal(two) {
+	if err != nil || !bytes.Equal(one.Bytes(), two.Bytes()) {
 		t.Errorf("the re-sealed key differs: %v", err)
 	}
 	if _, err := before.Open("ada", random, again); !errors.Is(err, fault.ErrKeyring) {

@@ -85,12 +85,8 @@ func (k *Keyring) WithNewKey() (*Keyring, error) {
 
 // WithoutKey returns a keyring without one of the master keys of k, as after Store.Drop. It is for tests.
 func (k *Keyring) WithoutKey(id uint32) *Keyring {
-	next := &masters{primary: k.Primary()}
-	for _, m := range k.c.masters.Load().keys {
-		if m.id != id {
-			next.keys = append(next.keys, m)
-		}
-	}
+	mine := k.c.masters.Load()
+	next := &masters{mine.primary, slices.DeleteFunc(slices.Clone(mine.keys), func(m master) bool { return m.id == id })}
 	if n := len(next.keys); n > 0 && next.primary == id {
 		next.primary = next.keys[n-1].id
 	}

@@ -48,14 +48,14 @@ func TestSealedKeyOpens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !first.Equal(again) {
+	if !bytes.Equal(first.Bytes(), again.Bytes()) {
 		t.Error("the same sealed key was opened to two different keys")
 	}
 	if bytes.Contains(sealed, first.Bytes()) || bytes.Equal(first.Bytes(), make([]byte, secret.KeySize)) {
 		t.Error("the key is not sealed, or is empty")
 	}
 	first.Wipe()
-	if third, err := ring.Open("ada", random, sealed); err != nil || !third.Equal(again) {
+	if third, err := ring.Open("ada", random, sealed); err != nil || !bytes.Equal(third.Bytes(), again.Bytes()) {
 		t.Error("wiping an opened key changed the sealed one")
 	}
 }

@@ -3,7 +3,6 @@
 package secret
 
 import (
-	"crypto/subtle"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -24,11 +23,6 @@ type Key struct {
 }
 
 type material struct{ b *[KeySize]byte }
-
-// NewKey copies b, which must have KeySize bytes.
-func NewKey(b []byte) (*Key, error) {
-	return Own(append(make([]byte, 0, KeySize), b...))
-}
 
 // Own returns a key that uses b itself, which must have KeySize bytes. The caller must not use b any more.
 func Own(b []byte) (*Key, error) {
@@ -53,11 +47,6 @@ func (k *Key) Bytes() []byte {
 
 // Wipe overwrites the key with zeros.
 func (k *Key) Wipe() { clear(k.Bytes()) }
-
-// Equal compares in constant time.
-func (k *Key) Equal(other *Key) bool {
-	return subtle.ConstantTimeCompare(k.Bytes(), other.Bytes()) == 1
-}
 
 // Hidden is embedded in types with secrets. It implements all interfaces by which fmt, encoding and slog print values,
 // and makes == impossible. In an unexported field, fmt cannot call those methods and follows one pointer instead, so a

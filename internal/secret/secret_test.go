@@ -19,7 +19,7 @@ var material = bytes.Repeat([]byte{0xa7}, secret.KeySize)
 
 func newKey(t *testing.T) *secret.Key {
 	t.Helper()
-	k, err := secret.NewKey(material)
+	k, err := secret.Own(bytes.Clone(material))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,23 +86,16 @@ func TestAKeyCannotBeMarshalled(t *testing.T) {
 	assertSilent(t, "what was written before the errors", b.String())
 }
 
-func TestNewKeyChecksTheLength(t *testing.T) {
+func TestOwnChecksTheLength(t *testing.T) {
 	for _, n := range []int{0, 1, 31, 33, 64} {
-		if _, err := secret.NewKey(make([]byte, n)); err == nil {
-			t.Errorf("a key of %d bytes was accepted", n)
-		}
 		if _, err := secret.Own(make([]byte, n)); err == nil {
 			t.Errorf("Own accepted a key of %d bytes", n)
 		}
 	}
 }
 
-func TestNewKeyCopiesAndOwnDoesNot(t *testing.T) {
+func TestOwnDoesNotCopy(t *testing.T) {
 	from := bytes.Clone(material)
-	copied, err := secret.NewKey(from)
-	if err != nil {
-		t.Fatal(err)
-	}
 	owned, err := secret.Own(from)
 	if err != nil {
 		t.Fatal(err)
@@ -110,9 +103,6 @@ func TestNewKeyCopiesAndOwnDoesNot(t *testing.T) {
 	owned.Wipe()
 	if !bytes.Equal(from, make([]byte, secret.KeySize)) {
 		t.Error("wiping the key did not wipe the bytes that it owns")
-	}
-	if !bytes.Equal(copied.Bytes(), material) {
-		t.Error("the copy changed when its source changed")
 	}
 }
 
@@ -122,17 +112,6 @@ func TestWipe(t *testing.T) {
 	k.Wipe()
 	if !bytes.Equal(b, make([]byte, secret.KeySize)) {
 		t.Error("the key material was not wiped")
-	}
-}
-
-func TestEqual(t *testing.T) {
-	k, other := newKey(t), newKey(t)
-	if !k.Equal(other) {
-		t.Error("equal keys are reported as different")
-	}
-	other.Bytes()[secret.KeySize-1] ^= 1
-	if k.Equal(other) || k.Equal(new(secret.Key)) {
-		t.Error("different keys are reported as equal")
 	}
 }
 

@@ -1,7 +1,5 @@
 package secret
 
-import "crypto/subtle"
-
 // Text is a secret text, such as a token for another service. It cannot be wiped, as Go can copy strings.
 type Text struct {
 	Hidden
@@ -23,8 +21,3 @@ func (t Text) Reveal() string {
 
 // Empty reports whether there is no text.
 func (t Text) Empty() bool { return t.m == nil || *t.m.s == "" }
-
-// Equal compares in a time that depends only on the lengths.
-func (t Text) Equal(other Text) bool {
-	return subtle.ConstantTimeCompare([]byte(t.Reveal()), []byte(other.Reveal())) == 1
-}

@@ -40,11 +40,8 @@ func TestATextIsNeverPrinted(t *testing.T) {
 	}
 }
 
-func TestTextEqual(t *testing.T) {
-	a, b, none := secret.NewText("a token"), secret.NewText("a token"), secret.Text{}
-	if !a.Equal(b) || a.Equal(secret.NewText("a tokem")) || a.Equal(none) || !none.Equal(secret.NewText("")) {
-		t.Error("Equal returns the wrong result")
-	}
+func TestTextKeepsItsContent(t *testing.T) {
+	a, none := secret.NewText("a token"), secret.Text{}
 	if a.Reveal() != "a token" || a.Empty() || !none.Empty() || none.Reveal() != "" {
 		t.Error("the text differs from the original")
 	}

@@ -31,7 +31,7 @@ var (
 
 func newKey(t testing.TB, fill byte) *secret.Key {
 	t.Helper()
-	key, err := secret.NewKey([]byte(strings.Repeat(string(rune(fill)), secret.KeySize)))
+	key, err := secret.Own([]byte(strings.Repeat(string(rune(fill)), secret.KeySize)))
 	if err != nil {
 		t.Fatal(err)
 	}

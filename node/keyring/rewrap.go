@@ -100,7 +100,7 @@ func (r *Rewrapper) promote(ctx context.Context) {
 	}
 	check, err := r.cfg.Check(newest)
 	if err == nil {
-		err = r.propose(ctx, fsm.UseMasterKey{ID: newest, KeyringCheck: check, Holders: holders})
+		_, err = r.propose(ctx, fsm.UseMasterKey{ID: newest, KeyringCheck: check, Holders: holders})
 	}
 	if err != nil {
 		r.report(ctx, fmt.Errorf("use the newest master key: %w", err))
@@ -210,9 +210,7 @@ func (p *pass) batch(ctx context.Context, from *fsm.View, keys []fsm.RewrapItem)
 		return ctx.Err() == nil
 	}
 	begun := time.Now()
-	bounded, cancel := context.WithTimeout(ctx, entryTimeout)
-	defer cancel()
-	res, err := cfg.Propose(bounded, fsm.Command{Origin: cfg.Origin, Op: op})
+	res, err := p.rewrapper.propose(ctx, op)
 	if err != nil {
 		p.rewrapper.report(ctx, fmt.Errorf("re-seal keys: %w", err))
 		return false
@@ -232,11 +230,10 @@ func (r *Rewrapper) reseal(id uint32, from *fsm.View, k fsm.RewrapItem) ([]byte,
 	return r.cfg.Keyring.Reseal(id, k.User, k.Key.Random, k.Sealed)
 }
 
-func (r *Rewrapper) propose(ctx context.Context, op fsm.Op) error {
+func (r *Rewrapper) propose(ctx context.Context, op fsm.Op) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, entryTimeout)
 	defer cancel()
-	_, err := r.cfg.Propose(ctx, fsm.Command{Origin: r.cfg.Origin, Op: op})
-	return err
+	return r.cfg.Propose(ctx, fsm.Command{Origin: r.cfg.Origin, Op: op})
 }
 
 // report logs an error once. It ignores errors that a change of leader explains.

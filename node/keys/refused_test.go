@@ -25,7 +25,7 @@ func TestReasonsAreThoseOfTheAPI(t *testing.T) {
 // TestASampleOfRefusalsIsLogged: so many in a time, whatever comes, and never the token.
 func TestASampleOfRefusalsIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		key, err := secret.NewKey(bytes.Repeat([]byte{7}, secret.KeySize))
+		key, err := secret.Own(bytes.Repeat([]byte{7}, secret.KeySize))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 
 	"connectrpc.com/connect"
 
@@ -109,10 +110,8 @@ func (s *Service) checkJoinResponse(address string, res *peerv1.JoinResponse, no
 // discovery found.
 func (s *Service) candidates() []string {
 	var addresses []string
-	seen := make(map[string]bool)
 	add := func(address string) {
-		if address != "" && !seen[address] {
-			seen[address] = true
+		if address != "" && !slices.Contains(addresses, address) {
 			addresses = append(addresses, address)
 		}
 	}

@@ -68,7 +68,7 @@ var replays = map[string]func(replay){
 	"mac-before-log": func(r replay) {
 		forged, _ := token.ParseRefresh(r.offer)
 		forged.Number += 100
-		guess, _ := secret.NewKey(make([]byte, secret.KeySize))
+		guess, _ := secret.Own(make([]byte, secret.KeySize))
 		r.refused(forged.Sign(guess))
 		r.served(r.offer)
 	},

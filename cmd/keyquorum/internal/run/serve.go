@@ -184,10 +184,7 @@ func retry[T any](ctx context.Context, log *slog.Logger, what string, temporary 
 
 func isUnavailable(err error) bool { return errors.Is(err, seal.ErrUnavailable) }
 
-func isDNS(err error) bool {
-	_, is := errors.AsType[*net.DNSError](err)
-	return is
-}
+func isDNS(err error) bool { return errors.As(err, new(*net.DNSError)) }
 
 // maxConns returns how many connections of callers the limit on open files allows; 0 for the node's default.
 func maxConns(log *slog.Logger) int {
