@@ -99,7 +99,7 @@ func TestFaultsAreRefusedByName(t *testing.T) {
 		"access: public":                            "name the host or path",
 		"access: public, host: a, path: ":           "path: is empty",
 		"access: optional, claims: {a: b}":          "guests have none",
-		"access: public, headers: {X-Auth-A: a}":    "always empty",
+		"access: public, headers: {X-Auth-A: a}":    "always be empty",
 		"access: public, path: /, methods: OPTIONS": "--cors-origin",
 		"methods: [PSOT]":                           "PSOT",
 		"exact: true":                               "needs a path",
