@@ -7,8 +7,8 @@ MAKEFLAGS   += --no-builtin-rules --warn-undefined-variables
 .DEFAULT_GOAL := help
 
 # The level of the suites: quick, full or deep.
-KEYQUORUM_TESTS ?= full
-deep = $(filter deep,$(KEYQUORUM_TESTS))
+KQ_TESTS ?= full
+deep = $(filter deep,$(KQ_TESTS))
 
 GO       ?= go
 FUZZTIME ?= $(if $(deep),500000x,20000x)
@@ -127,16 +127,16 @@ release: ## Build archives, packages, images, SBOMs and checksums for PLATFORMS 
 .PHONY: release-test
 release-test: ## Build a release, install it, and use it; needs root, docker, rpm and systemd-analyze
 	cd deploy/release && $(call static,test) -vet off -count 1 .
-	KEYQUORUM_TESTS=$(KEYQUORUM_TESTS) test/release/run
+	KQ_TESTS=$(KQ_TESTS) test/release/run
 
 .PHONY: vulncheck
 vulncheck: ## Look for known vulnerabilities in the command and the client; needs Go's online database
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/... ./client/...
 
-##@ Test; suites run at the level full, unless KEYQUORUM_TESTS says quick or deep: docs/internals/testing.md
+##@ Test; suites run at the level full, unless KQ_TESTS says quick or deep: docs/internals/testing.md
 
 # $(suite) PACKAGES runs tests at that level.
-suite = KEYQUORUM_TESTS=$(KEYQUORUM_TESTS) $(GO) test -count 1 -vet off -timeout $(if $(deep),3h,20m) $(ARGS)
+suite = KQ_TESTS=$(KQ_TESTS) $(GO) test -count 1 -vet off -timeout $(if $(deep),3h,20m) $(ARGS)
 
 # The packages that have nodes in real time say so in their TestMain. The others are bound by the processor.
 packages  = $(patsubst $(MODULE)/%,./%,$(shell $(GO) list ./...))
@@ -160,7 +160,7 @@ unraced := $(addprefix ./test/,compat compose docs e2e gateways lifecycle model%
 
 .PHONY: race
 race: ## Run the quick tests under the race detector; at the level deep, the full ones
-	CGO_ENABLED=1 KEYQUORUM_TESTS=$(if $(deep),full,quick) $(GO) test -race -vet off -cpu 1 -parallel 1 -timeout 2h \
+	CGO_ENABLED=1 KQ_TESTS=$(if $(deep),full,quick) $(GO) test -race -vet off -cpu 1 -parallel 1 -timeout 2h \
 	  $(if $(filter ./...,$(PKGS)),$(filter-out $(unraced),$(packages)),$(PKGS))
 
 .PHONY: fuzz
@@ -191,7 +191,7 @@ planted: ## Plant known faults in the code, and see which check catches each; on
 	cd test/planted && $(suite) -v
 
 .PHONY: model
-model: KEYQUORUM_TESTS = deep
+model: KQ_TESTS = deep
 model: ## Explore the models of the protocol at the level deep; takes minutes and 8 GB of memory
 	$(suite) -v -p 1 ./test/model/...
 
@@ -208,7 +208,7 @@ capture: ## Capture all traffic of a cluster, and search it, its disks and its l
 	$(suite) -v -run Capture ./test/e2e
 
 .PHONY: abuse
-abuse: KEYQUORUM_TESTS = deep
+abuse: KQ_TESTS = deep
 abuse: ## Abuse each kind of port of a cluster for a minute: random bytes, half-open connections, wrong certificates
 	$(suite) -v -run Abused ./test/e2e
 
@@ -226,7 +226,7 @@ browser-test: ## Use the console, the example, a site with subdomains and a chao
 
 .PHONY: console-picture
 console-picture: ## Take the manual's picture of the console, docs/console.png, in BROWSER; takes five minutes
-	cd test/browser && KEYQUORUM_TESTS=full $(GO) test -count 1 -v -run ClusterAtWork -browser '$(BROWSER)' -picture $(CURDIR)/docs/console.png
+	cd test/browser && KQ_TESTS=full $(GO) test -count 1 -v -run ClusterAtWork -browser '$(BROWSER)' -picture $(CURDIR)/docs/console.png
 
 .PHONY: integrations
 integrations: ## Test the examples in docs/examples/integrations, which are a module of their own
@@ -277,7 +277,7 @@ bench: ## Run the benchmarks of PKGS that match BENCH
 
 .PHONY: compare
 compare: ## Compare with Redis and etcd, and write docs/reference/performance.md; one row: ARGS='-rows issue-64 -tls off'
-	cd test/compare && KEYQUORUM_TESTS=full $(GO) test -count 1 -v -timeout 30m -run TestCompare -docs ../../docs/reference $(ARGS)
+	cd test/compare && KQ_TESTS=full $(GO) test -count 1 -v -timeout 30m -run TestCompare -docs ../../docs/reference $(ARGS)
 
 .PHONY: compare-check
 compare-check: ## Run the comparison at a tiny size, to see that it still works
@@ -287,7 +287,7 @@ SESSIONS ?= 100000,1000000,10000000
 
 .PHONY: scale million
 scale: ## Measure three nodes with up to ten million sessions; takes minutes, 10 GB of memory and 15 GB of disk
-	KEYQUORUM_TESTS=full $(GO) test -count 1 -v -timeout 60m -run 'TestScale$$' ./test/e2e -sessions $(SESSIONS)
+	KQ_TESTS=full $(GO) test -count 1 -v -timeout 60m -run 'TestScale$$' ./test/e2e -sessions $(SESSIONS)
 million: scale
 
 ##@ Check
@@ -298,7 +298,7 @@ ci: ## Run all that a change has to pass, as .ci/run does
 
 .PHONY: deep
 deep: ## Run the same checks with all seeds, rounds and planted faults, as the hosted workflow does nightly; takes hours
-	KEYQUORUM_TESTS=deep bash .ci/run
+	KQ_TESTS=deep bash .ci/run
 
 .PHONY: fmt
 fmt: $(GOLANGCI) $(BUF) ## Format the Go code and the protos

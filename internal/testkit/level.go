@@ -10,8 +10,9 @@ import (
 )
 
 // Switch is the environment variable that selects how much is tested: quick (the default), full or deep.
-// docs/internals/testing.md says what runs at each level.
-const Switch = "KEYQUORUM_TESTS"
+// docs/internals/testing.md says what runs at each level. Its name lacks the prefix KEYQUORUM_, because the binary
+// reads such variables as its settings.
+const Switch = "KQ_TESTS"
 
 // ByLevel returns the value for the selected level, such as a number of rounds or seeds.
 func ByLevel[T any](quick, full, deep T) T {
