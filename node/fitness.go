@@ -13,6 +13,9 @@ const maxLag = 256
 
 // unfitToLead returns why this node should not lead; nil if it can.
 func (n *Node) unfitToLead() error {
+	if n.draining.Load() {
+		return fault.ErrShuttingDown
+	}
 	if n.clock.Off() {
 		return fault.ErrClockOff
 	}

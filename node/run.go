@@ -44,6 +44,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 	halted := n.awaitStopSignal(ctx, work)
 	n.draining.Store(true)
+	n.raft.Transport.SetUnfit(n.unfitToLead()) // placement would notice only at its next check
 	if halted == nil {
 		halted = n.drain(context.WithoutCancel(ctx), &front)
 	}

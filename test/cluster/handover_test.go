@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -151,6 +152,26 @@ func TestALeaderGoesOnWhereItsSuccessorIsLostDuringTheTransfer(t *testing.T) {
 		}
 		if c.Leader() != leader {
 			t.Error("another member leads")
+		}
+	})
+}
+
+// As the leader, it would close its port for requests, and the other nodes could not prove that they are fresh.
+func TestANodeThatIsShuttingDownDoesNotBecomeTheLeader(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c := cluster.New(t, 3, cluster.Options{})
+		leader, leaving := c.Leader(), c.Follower()
+		hungService(t, c, leaving) // the shutdown waits for its lease
+		var stopping sync.WaitGroup
+		defer stopping.Wait()
+		stopping.Go(func() { c.Shutdown(leaving) })
+		for _, after := range []time.Duration{time.Millisecond, time.Second} {
+			time.Sleep(after)
+			req := &v1.TransferLeadershipRequest{Node: leaving.Host}
+			_, err := leader.Node().Services.Cluster.TransferLeadership(cluster.As(t.Context()), req)
+			if err == nil || !strings.Contains(err.Error(), "shutting down") || !leader.Leading() {
+				t.Fatalf("%v into the shutdown: %v, want a refusal that gives the reason", after, err)
+			}
 		}
 	})
 }
