@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/fsm"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/cluster"
 )
@@ -127,9 +128,7 @@ func (w *watchWorld) round(fault watchFault) {
 	ending.Wait()
 	w.AwaitSettled()
 	time.Sleep(3 * time.Second)
-	w.Await("leases", func() bool { // a client without watches returns its lease
-		return !slices.ContainsFunc(w.streams[logouts:], func(s *stream) bool { return s.at.Stats().LeaseAge < 0 })
-	})
+	w.awaitLeases(w.streams[logouts:], 0)
 	for _, s := range w.streams[:logouts] {
 		s.want(client.ErrInvalidToken, "after "+fault.name)
 	}
@@ -137,6 +136,22 @@ func (w *watchWorld) round(fault watchFault) {
 	for _, s := range w.streams {
 		s.want(nil, "after "+fault.name)
 	}
+	if !fault.keepsLeases { // a lease from before the fault may still run out, and the next fault would get the blame
+		w.awaitLeases(w.streams, fsm.DefaultSettings().MaxStaleness)
+	}
+}
+
+// awaitLeases waits until the clients of these streams have had leases for a time without a gap. A client without
+// watches returns its lease.
+func (w *watchWorld) awaitLeases(streams []*stream, steady time.Duration) {
+	since := time.Now()
+	w.Await("leases", func() bool {
+		if slices.ContainsFunc(streams, func(s *stream) bool { return s.at.Stats().LeaseAge < 0 }) {
+			since = time.Now()
+			return false
+		}
+		return time.Since(since) >= steady
+	})
 }
 
 // end ends a stream by a logout or by new claims, and checks it as soon as that has returned.
