@@ -25,7 +25,8 @@ type procedure struct {
 	scope scope
 	// check returns an error if a request is not valid. It is nil if the request has nothing to check.
 	check func(msg any) error
-	// permit, if set, refuses a request that this caller may not send although it has one of the roles.
+	// permit, if set, refuses a request that this caller may not send although it has one of the roles. It is not
+	// called again for a write that another node forwards.
 	permit func(ctx context.Context, g *guard, msg any) error
 	// pasted names a field with a token or an id that people copy and paste: see unwrap.
 	pasted protoreflect.Name

@@ -38,11 +38,3 @@ func Full(t testing.TB) {
 		t.Skipf("a long test: set %s=full to run it", Switch)
 	}
 }
-
-// Deep skips the test except at the level deep.
-func Deep(t testing.TB) {
-	t.Helper()
-	if ByLevel(true, true, false) {
-		t.Skipf("a very long test: set %s=deep to run it", Switch)
-	}
-}
