@@ -50,7 +50,7 @@ func newOverloadedCluster(t *testing.T, callerRequests int) *overloadedCluster {
 	files := ca.Client(t, "shop", identity.Issuer, identity.Revoker, identity.Verifier)
 	var err error
 	c.app, err = rpcclient.New([]string{c.entry.Host}, rpcclient.WithoutDiscovery(),
-		rpcclient.WithTLS(rpcclient.TLSFiles{CA: files.CA, Certificate: files.Certificate, Key: files.Key}),
+		rpcclient.WithTLS(files),
 		rpcclient.WithDialer(c.counted(c.Net.Dialer("app"))), rpcclient.WithWrapper(c.countRefusals))
 	if err != nil {
 		t.Fatal(err)

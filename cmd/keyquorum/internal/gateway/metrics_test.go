@@ -20,7 +20,7 @@ func TestACertificateCountsAsExpiringUntilItIsRenewed(t *testing.T) {
 	ca := certstest.New(t)
 	own := ca.Client(t, "gateway", identity.Verifier)
 	nodes, err := rpcclient.New([]string{"127.0.0.1:1"}, // it never connects
-		rpcclient.WithTLS(rpcclient.TLSFiles{CA: own.CA, Certificate: own.Certificate, Key: own.Key}))
+		rpcclient.WithTLS(own))
 	if err != nil {
 		t.Fatal(err)
 	}
