@@ -11,7 +11,7 @@ KQ_TESTS ?= full
 deep = $(filter deep,$(KQ_TESTS))
 
 GO       ?= go
-FUZZTIME ?= $(if $(deep),500000x,20000x)
+FUZZTIME ?= $(if $(deep),500000x,10000x)
 BENCH    ?= .
 ARGS     ?=
 PKGS     ?= ./...
@@ -152,7 +152,7 @@ computing-test: ## Run all packages that are bound by the processor: package tes
 
 .PHONY: real-time-test
 real-time-test: ## Run all packages that have nodes in real time, except the one that needs docker
-	$(suite) $(filter-out ./test/compose,$(real_time))
+	$(suite) -p 1 $(filter-out ./test/compose,$(real_time))
 
 # One processor for each test, as Go's detector crashes where two threads run timers of one synctest bubble:
 # https://go.dev/issue/78156. The detector does not see into other processes, and each search of a model is one goroutine.

@@ -18,10 +18,9 @@ import (
 )
 
 // A hundred clients in five processes verify tokens, mostly from their memory. Each revocation that has returned holds for all of them,
-// whatever happens to them and to the nodes.
+// whatever happens to them and to the nodes. The clients keep all processors busy, so the test does not run beside others.
 func TestNoServiceAcceptsWhatWasRevoked(t *testing.T) {
 	testkit.Full(t)
-	t.Parallel()
 	const processes, clients = 5, 20
 	total := testkit.ByLevel(0, 200, 1000) // 200 is one round for each kind of fault
 	batch := max(10, total/100)
