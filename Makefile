@@ -146,9 +146,10 @@ real_time = $(filter $(packages),$(patsubst %/,./%,$(dir $(shell git grep -lE '(
 test: ## Run the quick tests of PKGS
 	$(GO) test $(PKGS)
 
+# At the level deep, one model needs the memory of a whole machine.
 .PHONY: computing-test
 computing-test: ## Run all packages that are bound by the processor: package tests, models, simulations, planted faults
-	$(suite) $(filter-out $(real_time),$(packages))
+	$(suite) $(if $(deep),-p 1) $(filter-out $(real_time),$(packages))
 
 .PHONY: real-time-test
 real-time-test: ## Run all packages that have nodes in real time, except the one that needs docker
