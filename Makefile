@@ -399,7 +399,7 @@ unimportable = $(GO) list -f '{{if or (eq .Name "main") (not .GoFiles)}}{{.Impor
 api-breaking: $(APIDIFF) ## Fail if the exported Go API has an incompatible change since RELEASED
 	@old=$$($(checkout) $(RELEASED)); (cd "$$old" && $(apidiff) -w bin/api $(MODULE) && $(unimportable) >bin/ignored); \
 	changes=$$($(apidiff) -incompatible "$$old/bin/api" $(MODULE)); \
-	broken=$$(grep -v -f "$$old/bin/ignored" <<<"$$changes" || true); echo "$${broken:-The Go API is compatible.}"; [[ -z $$broken ]]
+	broken=$$(grep -v -f "$$old/bin/ignored" <<<"$$changes" || (($$? == 1))); echo "$${broken:-The Go API is compatible.}"; [[ -z $$broken ]]
 
 .PHONY: proto-breaking
 proto-breaking: $(BUF) ## Fail if the protos have an incompatible change since RELEASED
