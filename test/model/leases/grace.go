@@ -8,8 +8,9 @@ const (
 
 // grace is what lets a caller accept the token without a lease. It stays zero unless the bounds choose grace.
 type grace struct {
-	left   uint8 // what is left of the last lease and the grace after it, by the caller's clock
-	outage bool  // the caller believes that there is one
+	left       uint8 // what is left of the last lease and the grace after it, by the caller's clock
+	outage     bool  // the caller believes that there is one
+	refreshing bool  // the response to an early refresh is under way
 
 	// P12 is judged by the other fields, which no rule changes.
 	unleased uint8  // the steps of time since the caller last had a lease
@@ -121,6 +122,9 @@ func (m *model) useGrace(s *State) {
 	m.attempt(s)
 	m.refuse(s)
 	m.logOut(s)
+	if m.bounds.Refreshes {
+		m.refreshEarly(s)
+	}
 	if s.caller.lease != 0 && s.question.phase == 0 {
 		next := *s
 		m.setLease(&next, 0)

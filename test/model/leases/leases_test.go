@@ -54,6 +54,15 @@ func graceful() Bounds {
 	return x
 }
 
+// refreshing has early refreshes. No node is behind, which keeps it small: a refresh is the leader's work.
+func refreshing() Bounds {
+	x := graceful()
+	x.Name, x.Refreshes, x.Behind = "early refreshes", true, 0
+	return x
+}
+
+func visiting() Bounds { return Bounds{Name: "visits", Visits: true} }
+
 // first has a revocation and its retry. In second, another user is revoked before.
 func first() Bounds {
 	x := plain()
@@ -68,14 +77,14 @@ func second() Bounds {
 }
 
 func designed() []Bounds {
-	all := []Bounds{plain(), late(), refounded(), restarts(), second(), graceful()}
+	all := []Bounds{plain(), late(), refounded(), restarts(), second(), graceful(), refreshing()}
 	switch {
 	case deep:
-		return deepened(append(all, first()))
+		return append(deepened(append(all, first())), visiting())
 	case testkit.Quick():
-		return all[:1]
+		return []Bounds{plain(), visiting()}
 	default:
-		return all
+		return append(all, visiting())
 	}
 }
 
@@ -94,7 +103,12 @@ func deepened(all []Bounds) (more []Bounds) {
 
 // boundsOf returns the bounds in which a promise is broken if the rule is off.
 func boundsOf(r Rule) Bounds {
-	if r >= GraceOnlyWhereChosen {
+	switch {
+	case r >= GraceKeepsLease:
+		return visiting()
+	case r >= GraceHeirNeedsVerdict:
+		return refreshing()
+	case r >= GraceOnlyWhereChosen:
 		return graceful()
 	}
 	switch r {
@@ -142,10 +156,11 @@ func TestAsDesigned(t *testing.T) {
 	events := map[Event]string{
 		RevokedByAll: "a Revoke returned because all were done", RevokedByTime: "a Revoke returned because its time ran out",
 		Accepted: "a token was accepted", NotAccepted: "a token was not accepted any more", RefusedLate: "a late verdict was refused",
+		IdleBeforeGrace: "an idle front gave grace", InheritedInGrace: "an inherited verdict gave grace",
 	}
 	if !testkit.Quick() {
 		events[AcceptedInGrace], events[MovedInGrace] = "a token got grace", "a token got grace after a move"
-		events[RevokedInGrace] = "a revoked token got grace"
+		events[RevokedInGrace], events[RefreshedAfterRevoke] = "a revoked token got grace", "an early refresh arrived after the Revoke"
 	}
 	for event, what := range events {
 		if seen&event == 0 {

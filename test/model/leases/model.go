@@ -35,6 +35,10 @@ type Bounds struct {
 	Refounded bool
 	// Grace gives the caller graceful routes beside its strict ones.
 	Grace bool
+	// Refreshes lets a caller with grace refresh the token early.
+	Refreshes bool
+	// Visits selects the model of visits.go, which has no other bounds.
+	Visits bool
 }
 
 // The participants. A leads, except that others can have led before.
@@ -58,7 +62,7 @@ func of(some ...uint8) (s set) {
 }
 
 // Event is something that must happen in some of the runs. Otherwise a result without errors proves little.
-type Event uint8
+type Event uint16
 
 // The events.
 const (
@@ -70,6 +74,9 @@ const (
 	AcceptedInGrace
 	RevokedInGrace
 	MovedInGrace
+	RefreshedAfterRevoke
+	IdleBeforeGrace
+	InheritedInGrace
 )
 
 // Action is one step of a run.
@@ -101,6 +108,9 @@ type model struct {
 // Explore explores all runs within the bounds with the given rules switched off, up to the first broken promise. It returns
 // explore.ErrTooMany if there are more than limit states.
 func Explore(b Bounds, limit int, off Rule) (Result, error) {
+	if b.Visits {
+		return exploreVisits(limit, off)
+	}
 	m := &model{bounds: b, off: off}
 	m.Successors = m.successors
 	r, err := m.Run(m.start(), limit)

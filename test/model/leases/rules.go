@@ -113,6 +113,26 @@ const (
 	GraceIssuedIsVerified
 	// Without it no promise is broken, but C has nothing to accept if an outage begins just after it has moved.
 	GraceKeepsVerdicts
+
+	// Without it: C drops the token while its early refresh is under way, and then caches the new one.
+	GraceHeirNeedsVerdict
+	// Without it: C moves from B to A during an early refresh. A does not know that C has the new token.
+	GraceHeirSameID
+	// Without it: A knows only that C has a token of the other key.
+	GraceHeirSameKey
+
+	// Without it: C is idle, misses a logout, and accepts the token when an outage begins.
+	GraceKeepsLease
+	// Without it: a user logs in at C, and has no grace until the next request.
+	GraceCachesNewTokens
+	// Without it: B lacks the refresh, and its verdict on the new token ends with the old token.
+	GraceCoversWholeLife
+	// Without it: the token of a user who has just made a request expires early in the outage.
+	GraceRefreshesEarly
+	// Without it: a grace that is long for the tokens multiplies the writes.
+	GraceRefreshesLate
+	// Without it: the outage begins just after an early refresh, which has replaced a cached token with an unknown one.
+	GraceInherits
 	allRules = iota
 )
 
@@ -127,6 +147,9 @@ var names = [allRules]string{
 	"grace-only-where-chosen", "grace-after-failure", "grace-ends-with-answer", "grace-runs-out", "grace-needs-real-lease",
 	"grace-from-lease-end", "drop-before-grace", "grace-before-verdict", "grace-drops-reported", "grace-refusal-drops",
 	"grace-logout-ends", "grace-logout-remembered", "grace-issued-is-verified", "grace-keeps-verdicts",
+	"grace-heir-needs-verdict", "grace-heir-same-id", "grace-heir-same-key",
+	"grace-keeps-lease", "grace-caches-new-tokens", "grace-covers-whole-life", "grace-refreshes-early", "grace-refreshes-late",
+	"grace-inherits",
 }
 
 // Rules returns every rule.
