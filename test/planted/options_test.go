@@ -179,4 +179,16 @@ var tests = map[string][2]string{
 	"grace-covers-whole-life":     {"test/cluster", "TestGraceCoversARefreshedTokenBeyondTheOldOnesExpiry"},
 	"grace-refreshes-late":        {"test/cluster", "TestGraceRefreshesEarly"},
 	"grace-refreshes-own-session": {"test/cluster", "TestGraceRefreshesEarly"},
+
+	"grace-heir-needs-verdict":      {"test/cluster", "TestAnEarlyRefreshRevivesNoLogoutThatOvertakesItsResponse"},
+	"grace-heir-same-id":            {"client/internal/verdicts", "TestAnInheritedVerdictEndsWithItsParent"},
+	"grace-heir-same-key":           {"test/cluster", "TestATokenInheritsNoVerdictOnAnotherKey"},
+	"grace-inherits":                {"test/cluster", "TestGraceOutlastsAnEarlyRefreshWhoseTokenNoNodeHasVerified"},
+	"grace-caches-new-tokens":       {"test/cluster", "TestGraceCoversNewTokens"},
+	"grace-refreshes-early":         {"test/cluster", "TestGraceRefreshesEarly"},
+	"grace-refresh-waits-briefly":   {"test/cluster", "TestGraceRefreshesEarly"},
+	"grace-refresh-notices-the-end": {"test/cluster", "TestGraceRefreshesEarly"},
+	"grace-not-after-refusal":       {"test/cluster", "TestGraceNeedsTheLackOfACluster"},
+	"grace-answers-at-once":         {"test/cluster", "TestGraceIsOnlyWhereChosen"},
+	"grace-logs-nobody-out":         {"test/cluster", "TestGraceOutlastsAnEarlyRefreshWhoseTokenNoNodeHasVerified"},
 }
