@@ -54,11 +54,7 @@ func TestEachShellCompletes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			script := (&shell{t: t}).must(0, "completion", name).out
-			shell, err := exec.LookPath(name)
-			if err != nil {
-				t.Skip("this shell is not installed")
-			}
-			cmd := exec.CommandContext(t.Context(), shell, "-c", "compdef() { :; }\n"+script+ask)
+			cmd := exec.CommandContext(t.Context(), testkit.Program(t, name), "-c", "compdef() { :; }\n"+script+ask)
 			if name == "fish" {
 				cmd.Args[2] = script + ask
 			}

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -19,9 +18,7 @@ import (
 // as version 2 of Vault's key-value engine does.
 func TestTheKeyringIsFetchedFromVaultAsDocumented(t *testing.T) {
 	for _, program := range []string{"/bin/bash", "curl", "jq"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip(err)
-		}
+		testkit.Program(t, program)
 	}
 	sh, dir := &shell{t: t}, t.TempDir()
 	file, script := filepath.Join(dir, "stored"), filepath.Join(dir, "fetch-keyring")

@@ -96,7 +96,7 @@ func needAuthlib(t *testing.T) {
 	t.Helper()
 	testkit.Full(t)
 	err := exec.CommandContext(t.Context(), systemPython, "-c", "import authlib, requests").Run()
-	if err != nil && os.Getenv("CI") != "true" {
+	if err != nil && os.Getenv("CI") == "" {
 		t.Skip("needs python3-authlib and python3-requests")
 	}
 }
