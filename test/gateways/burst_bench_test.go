@@ -5,6 +5,7 @@ package gateways_test
 import (
 	"cmp"
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -27,19 +28,20 @@ import (
 	"github.com/keyquorum/keyquorum/test/internal/process"
 )
 
+var burstSessions = flag.Int("sessions", testkit.ByLevel(2000, 20_000, 200_000), "how many sessions BenchmarkBurst has")
+
 // burstConnections limits the requests in progress at the gateways, since each takes a file.
 const burstConnections = 20_000
 
 // BenchmarkBurst has all sessions request a page at the same moment: with access tokens that no front has seen, and
 // then with only their refresh cookies. The cluster has three nodes, with TLS. Use -benchtime 1x.
 func BenchmarkBurst(b *testing.B) {
-	for _, sessions := range testkit.ByLevel([]int{2000}, []int{20_000}, []int{20_000, 200_000}) {
-		for _, fronts := range []int{1, 4} {
-			name := fmt.Sprintf("sessions=%d/fronts=%d/", sessions, fronts)
-			b.Run(name+"middleware", func(b *testing.B) { burst(b, sessions, fronts, middlewareFront) })
-			b.Run(name+"gateway", func(b *testing.B) { burst(b, sessions, fronts, gatewayFront()) })
-			b.Run(name+"small", func(b *testing.B) { burst(b, sessions, fronts, gatewayFront("GOMEMLIMIT=230MiB")) })
-		}
+	sessions := *burstSessions
+	for _, fronts := range []int{1, 4} {
+		name := fmt.Sprintf("sessions=%d/fronts=%d/", sessions, fronts)
+		b.Run(name+"middleware", func(b *testing.B) { burst(b, sessions, fronts, middlewareFront) })
+		b.Run(name+"gateway", func(b *testing.B) { burst(b, sessions, fronts, gatewayFront()) })
+		b.Run(name+"small", func(b *testing.B) { burst(b, sessions, fronts, gatewayFront("GOMEMLIMIT=230MiB")) })
 	}
 }
 
@@ -51,11 +53,11 @@ type front struct {
 	atOnce int
 }
 
-func middlewareFront(b *testing.B, c *e2e.Cluster) front {
-	b.Helper()
+func middlewareFront(t testing.TB, c *e2e.Cluster) front {
+	t.Helper()
 	page := c.Application().Require(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	return front{pid: os.Getpid(), status: func(cookies string) int {
-		r, _ := http.NewRequestWithContext(b.Context(), http.MethodGet, "/", nil)
+		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
 		r.Header.Set("Cookie", cookies)
 		w := httptest.NewRecorder()
 		page.ServeHTTP(w, r)
@@ -63,20 +65,20 @@ func middlewareFront(b *testing.B, c *e2e.Cluster) front {
 	}}
 }
 
-func gatewayFront(environ ...string) func(*testing.B, *e2e.Cluster) front {
-	return func(b *testing.B, c *e2e.Cluster) front {
-		b.Helper()
+func gatewayFront(environ ...string) func(testing.TB, *e2e.Cluster) front {
+	return func(t testing.TB, c *e2e.Cluster) front {
+		t.Helper()
 		address := e2e.FreeAddress("127.0.0.1")
-		cmd := process.Command(testkit.Binary(b), "gateway", "--refresh", "--listen", address)
+		cmd := process.Command(testkit.Binary(t), "gateway", "--refresh", "--listen", address)
 		cmd.Env = append(c.Environ(), environ...)
-		gateway := process.Start(b, cmd)
+		gateway := process.Start(t, cmd)
 		gateway.AwaitPort(address)
 		v := &visitors{url: "http://" + address + "/auth"}
 		v.client.Transport, v.client.Timeout = &http.Transport{MaxIdleConnsPerHost: 32, DialContext: dialFromAnyLoopback}, 2*rpcclient.DefaultTimeout
-		b.Cleanup(v.client.CloseIdleConnections)
+		t.Cleanup(v.client.CloseIdleConnections)
 		var files syscall.Rlimit
 		if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
-			b.Fatal(err)
+			t.Fatal(err)
 		}
 		return front{gateway.PID(), v.status, int(min(burstConnections, files.Cur-files.Cur/20))}
 	}
@@ -89,7 +91,7 @@ func dialFromAnyLoopback(ctx context.Context, network, address string) (net.Conn
 	return (&net.Dialer{LocalAddr: from}).DialContext(ctx, network, address)
 }
 
-func burst(b *testing.B, sessions, count int, start func(*testing.B, *e2e.Cluster) front) {
+func burst(b *testing.B, sessions, count int, start func(testing.TB, *e2e.Cluster) front) {
 	b.Helper()
 	c := e2e.Start(b, 3)
 	refresh, access := logInMany(b, c.Application(), sessions)
@@ -108,13 +110,13 @@ func burst(b *testing.B, sessions, count int, start func(*testing.B, *e2e.Cluste
 }
 
 // logInMany returns the two cookies of each new session.
-func logInMany(b *testing.B, app *client.Client, sessions int) (refresh, access []string) {
-	b.Helper()
+func logInMany(t testing.TB, app *client.Client, sessions int) (refresh, access []string) {
+	t.Helper()
 	refresh, access = make([]string, sessions), make([]string, sessions)
 	each(sessions, 256, func(i int) {
-		token, err := app.Issue(b.Context(), fmt.Sprint("user", i), nil, client.WithRefresh(0, 0))
+		token, err := app.Issue(t.Context(), fmt.Sprint("user", i), nil, client.WithRefresh(0, 0))
 		if err != nil {
-			b.Error(err)
+			t.Error(err)
 			return
 		}
 		refresh[i] = app.RefreshCookie(token).Name + "=" + token.RevealRefresh()
