@@ -439,7 +439,8 @@ func TestTheNextRequestAfterALogOutIsRefused(t *testing.T) {
 func TestNobodyIsLoggedOutWhileTheClusterIsGone(t *testing.T) {
 	testkit.Full(t)
 	forEach(t, func(t *testing.T, p proxy) {
-		cluster := e2e.NewInsecure(t, 1) // clienttest can only stop a node in an orderly way, which ends the leases
+		p.changes = []string{"timeout 15s", "timeout 5s", "timeout(15)", "timeout(5)", "= 15000", "= 2000"} // for the paused gateway
+		cluster := e2e.NewInsecure(t, 1)                                                                    // clienttest can only stop a node in an orderly way, which ends the leases
 		cluster.Found()
 		node := cluster.Nodes[0]
 		r := p.startFor(t, []string{node.Addr()}, false)

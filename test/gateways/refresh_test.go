@@ -206,7 +206,7 @@ func TestAnOutageKeepsTheRefreshCookie(t *testing.T) {
 	})
 }
 
-// awaitOutage returns once the gateway has stopped waiting for its node to restart. A proxy gives up earlier.
+// awaitOutage returns once the gateway has stopped waiting for its node to restart.
 func (r *rig) awaitOutage() {
 	r.Helper()
 	res, err := http.Get("http://" + r.wire.Addr + "/readyz")

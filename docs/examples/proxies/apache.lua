@@ -10,7 +10,7 @@ local forwarded = {
 -- exchange sends a request, and returns the status and the headers of the response.
 local function exchange(request)
     gateway = gateway or assert(socket.connect("127.0.0.1", 7480))
-    gateway:settimeout(5)
+    gateway:settimeout(15) -- longer than the gateway waits for the cluster
     assert(gateway:send(request))
     local status = assert(assert(gateway:receive()):match("^HTTP/1.1 (%d+)"))
     local headers, line = {}, assert(gateway:receive())
@@ -40,6 +40,7 @@ local function ask(r, endpoint)
         local ok, status, headers = pcall(exchange, table.concat(lines, "\r\n") .. "\r\n\r\n")
         if ok then return status, headers end
         gateway = nil
+        if status:find("timeout$") then break end
     end
     return 503, {}
 end

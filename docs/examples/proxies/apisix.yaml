@@ -14,7 +14,7 @@ routes:
     plugins:
       forward-auth:
         uri: http://127.0.0.1:7480/auth
-        timeout: 5000
+        timeout: 15000 # longer than the gateway waits for the cluster
         status_on_error: 503
         request_headers: # with the last two, the gateway refuses a client that sends them
           [Authorization, Cookie, X-HTTP-Method-Override, X-HTTP-Method, X-Method-Override, Sec-WebSocket-Version,

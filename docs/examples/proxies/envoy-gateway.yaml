@@ -43,7 +43,7 @@ metadata: {name: keyquorum, namespace: shop}
 spec:
   targetRefs: [{group: gateway.networking.k8s.io, kind: HTTPRoute, name: shop}]
   extAuth:
-    timeout: 5s
+    timeout: 15s # longer than the gateway waits for the cluster
     statusOnError: 503
     headersToExtAuth: # with the last two, the gateway refuses a client that sends them
       [cookie, x-http-method-override, x-http-method, x-method-override, sec-websocket-version, keyquorum-cookie,

@@ -50,7 +50,8 @@ static_resources:
                           [{exact: cookie}, {exact: origin}, {exact: sec-websocket-version}, {prefix: x},
                            {prefix: keyquorum}]
                       http_service:
-                        server_uri: {uri: "http://keyquorum", cluster: keyquorum, timeout: 5s}
+                        # The timeout is longer than the gateway waits for the cluster.
+                        server_uri: {uri: "http://keyquorum", cluster: keyquorum, timeout: 15s}
                         path_prefix: /auth
                         authorization_response:
                           allowed_upstream_headers:

@@ -14,7 +14,7 @@ core.register_action("keyquorum", { "http-req" }, function(txn)
     local request = txn.http:req_get_headers()
     local response = core.httpclient():get {
         url = "http://127.0.0.1:7480/auth",
-        timeout = 2000, -- for each of 4 attempts
+        timeout = 15000, -- longer than the gateway waits for the cluster; HAProxy makes up to 4 attempts
         headers = {
             authorization = request.authorization,
             cookie = request.cookie,

@@ -7,7 +7,7 @@ extensionProviders:
     envoyExtAuthzHttp:
       service: shop/keyquorum.local # the ServiceEntry's namespace and host
       port: 7480
-      timeout: 5s
+      timeout: 15s # longer than the gateway waits for the cluster
       pathPrefix: /auth
       statusOnError: "503"
       # With x* and keyquorum*, the gateway sees forged copies of its headers in any spelling, and refuses them.

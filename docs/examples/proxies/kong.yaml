@@ -33,7 +33,7 @@ services:
               headers["x-forwarded-uri"] = kong.request.get_path_with_query()
 
               local client = require("resty.http").new()
-              client:set_timeout(5000)
+              client:set_timeout(15000) -- longer than the gateway waits for the cluster
               local response = client:request_uri("http://127.0.0.1:7480" .. (preflight and "/cors" or "/auth"),
                 { method = preflight and "OPTIONS" or "GET", headers = headers })
               if not response then return kong.response.exit(503) end
