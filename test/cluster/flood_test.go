@@ -169,7 +169,9 @@ func TestAFloodOfMadeUpTokensStaysAwayFromTheLeader(t *testing.T) {
 				}
 				leader, all := s.served(s.c.Leader()), s.served(s.c.Members()...)
 				t.Logf("the leader served %v; all nodes %v", leader, all)
-				const trusted = 32 // before the client notices
+				// The client has this many places for unscreened calls. A made-up token frees its place only in the step that
+				// ends the trust, and the flood keeps it ended. So the bound is reached exactly, in any order of events.
+				const trusted = 32
 				if n := leader["Refresh"] + leader["Revoke"] + leader["Screen"] + leader["forwarded"] - earlier - 2*floodUsers; n > trusted {
 					t.Errorf("%d calls with made-up tokens reached the leader", n)
 				}
