@@ -1,0 +1,129 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/keyquorum/keyquorum/client"
+)
+
+func TestGraceRevivesNoLogoutThatTheFrontKnowsOf(t *testing.T) {
+	inFront(t, func(t *testing.T, f *front) {
+		other := newService(t, f.c, "other")
+		ada, idle, refused := f.login("ada", "phone"), f.login("bob", "phone"), f.login("eve", "phone")
+		time.Sleep(30 * time.Second) // a client without grace would return its lease
+		succeed(t, other.RevokeUser(t.Context(), "bob"))
+		f.loseLease()
+		succeed(t, other.RevokeUser(t.Context(), "eve"))
+		if f.verifies(t, refused.Reveal()) {
+			t.Fatal("a revoked token is valid")
+		}
+		f.tamper.Store(nil)
+		f.cutOff()
+		f.expect(marked, "logged in", ada)
+		f.expect(unavailable, "logged out while the front was idle", idle)
+		f.expect(unavailable, "refused while there was no lease", refused)
+	})
+}
+
+func TestGraceEndsForASessionWhoseLogoutFails(t *testing.T) {
+	inFront(t, func(t *testing.T, f *front) {
+		type call func(ctx context.Context, v *client.Verified, token *client.Token) error
+		browser := func(cookie func(*client.Token) *http.Cookie) call {
+			return func(ctx context.Context, _ *client.Verified, token *client.Token) error {
+				r := f.request(http.MethodPost).WithContext(ctx)
+				r.AddCookie(cookie(token))
+				_, err := f.LogoutBrowser(httptest.NewRecorder(), r)
+				return err
+			}
+		}
+		cases := []struct {
+			name        string
+			this, other string
+			call        call
+		}{
+			{"Logout", unavailable, marked, func(ctx context.Context, v *client.Verified, _ *client.Token) error { return f.Logout(ctx, v) }},
+			{"LogoutOthers", marked, unavailable, func(ctx context.Context, v *client.Verified, _ *client.Token) error { return f.LogoutOthers(ctx, v) }},
+			{"RevokeUser", unavailable, unavailable, func(ctx context.Context, v *client.Verified, _ *client.Token) error { return f.RevokeUser(ctx, v.User) }},
+			{"RevokeToken", unavailable, marked, func(ctx context.Context, _ *client.Verified, token *client.Token) error {
+				return f.RevokeToken(ctx, token.Reveal())
+			}},
+			{"the access cookie", unavailable, marked, browser(f.Cookie)},
+			{"the refresh cookie", unavailable, marked, browser(f.RefreshCookie)},
+			{"SetClaims", unavailable, unavailable, func(ctx context.Context, v *client.Verified, _ *client.Token) error {
+				_, err := f.SetClaims(ctx, v.User, nil)
+				return err
+			}},
+			{"a login that replaces", unavailable, marked, func(ctx context.Context, v *client.Verified, _ *client.Token) error {
+				_, err := f.Issue(ctx, v.User, nil, client.InSession(v.Session), client.WithRefresh(0, 0))
+				return err
+			}},
+		}
+		var these, others []*client.Token
+		var users []*client.Verified
+		for _, c := range cases {
+			these, others = append(these, f.login(c.name, "this")), append(others, f.login(c.name, "other"))
+			v, err := f.Verify(t.Context(), these[len(these)-1].Reveal())
+			succeed(t, err)
+			users = append(users, v)
+		}
+		check := func(when string) {
+			for i, c := range cases {
+				f.expect(c.this, c.name+", its session, "+when, these[i])
+				f.expect(c.other, c.name+", another session, "+when, others[i])
+			}
+		}
+		f.intercept("", http.StatusServiceUnavailable, cutOffError)
+		f.awaitGrace()
+		for i, c := range cases {
+			if err := c.call(briefly(t), users[i], these[i]); !errors.Is(err, client.ErrUnavailable) {
+				t.Fatalf("%s: %v", c.name, err)
+			}
+		}
+		check("in the outage")
+
+		f.tamper.Store(nil)
+		time.Sleep(5 * time.Second)
+		for _, token := range append(these, others...) {
+			f.expect(fresh, "between the outages", token)
+		}
+		later := f.login("RevokeUser", "later")
+		f.cutOff()
+		check("in the next outage")
+		f.expect(marked, "a later login", later)
+	})
+}
+
+func TestGraceEndsForASessionThatIsLoggedOutWithoutALease(t *testing.T) {
+	inFront(t, func(t *testing.T, f *front) {
+		ada := f.login("ada", "phone")
+		f.loseLease()
+		succeed(t, f.RevokeUser(t.Context(), "ada"))
+		f.tamper.Store(nil)
+		f.cutOff()
+		f.expect(unavailable, "after the logout", ada)
+	})
+}
+
+// The cluster returns while the handler runs.
+func TestGraceGivesALoggedOutUserNoNewSession(t *testing.T) {
+	inFront(t, func(t *testing.T, f *front) {
+		ada := f.login("ada", "phone")
+		f.cutOff()
+		succeed(t, newService(t, f.c, "other").RevokeUser(t.Context(), "ada"))
+		var err error
+		f.Require(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			f.c.Net.Rejoin(f.host)
+			f.awaitLease()
+			r.Method = http.MethodPost
+			_, err = f.RestartLogin(w, r, "ada")
+		})).ServeHTTP(httptest.NewRecorder(), f.request(http.MethodGet, ada))
+		if !errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("RestartLogin: %v", err)
+		}
+	})
+}
