@@ -76,10 +76,12 @@ func (m *model) take(s *State) {
 	}
 	full := next
 	m.drop(c, q)
+	m.dropInterim(&next)
 	m.proceed(&next, "the caller drops what has ended")
 	if !s.question.everything {
 		full.question.everything = true
 		m.drop(&full.caller, &full.question)
+		m.dropInterim(&full)
 		m.proceed(&full, "the caller remembers too many keys, and drops everything")
 	}
 }

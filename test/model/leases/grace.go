@@ -11,6 +11,9 @@ type grace struct {
 	left       uint8 // what is left of the last lease and the grace after it, by the caller's clock
 	outage     bool  // the caller believes that there is one
 	refreshing bool  // the response to an early refresh is under way
+	interim    bool  // the caller has a verdict that is only for grace
+	awaited    bool  // such a verdict is under way
+	heard      bool  // an answer has named the token's key
 
 	// P12 is judged by the other fields, which no rule changes.
 	unleased uint8  // the steps of time since the caller last had a lease
@@ -50,6 +53,9 @@ func (m *model) setLease(s *State, lease uint8) {
 	case !m.bounds.Grace:
 	case lease != 0:
 		g.left, g.unleased = lease+graceLength, 0
+		if m.off&GraceInterimEndsWithLease == 0 {
+			g.interim, g.awaited = false, false
+		}
 	case s.question.first && m.off&GraceNeedsRealLease != 0:
 		g.left = graceLength + 1
 	case m.off&GraceFromLeaseEnd == 0:
@@ -88,13 +94,13 @@ func (m *model) attempt(s *State) {
 
 // refuse has a node refuse the token. No promise is made about a valid verdict that is still under way then.
 func (m *model) refuse(s *State) {
-	if !s.revoked || s.caller.late != 0 || s.grace.never != 0 {
+	if !s.revoked || s.caller.late != 0 || s.grace.awaited || s.grace.never != 0 {
 		return
 	}
 	next := *s
 	next.grace.never = refused
 	if m.off&GraceRefusalDrops == 0 {
-		next.caller.kept, next.caller.own = false, false
+		next.caller.kept, next.caller.own, next.grace.interim = false, false, false
 	}
 	m.step(&next, "a node refuses the token", 0, 0)
 }
@@ -122,6 +128,9 @@ func (m *model) useGrace(s *State) {
 	m.attempt(s)
 	m.refuse(s)
 	m.logOut(s)
+	if m.bounds.Interim {
+		m.judgeInterim(s)
+	}
 	if m.bounds.Refreshes {
 		m.refreshEarly(s)
 	}
@@ -154,7 +163,7 @@ func forbidden(s *State) reason {
 // verifyInGrace is verify for a graceful route without a lease. With a lease, such a route does what a strict one does.
 func (m *model) verifyInGrace(s *State) {
 	g := &s.grace
-	first, second := g.left != 0, s.caller.kept
+	first, second := g.left != 0, s.caller.kept || g.interim
 	if m.off&GraceBeforeVerdict != 0 {
 		first, second = second, first
 	}
@@ -174,6 +183,8 @@ func (m *model) verifyInGrace(s *State) {
 // graceEvents returns what it shows that the token may be accepted in grace.
 func graceEvents(s *State) Event {
 	switch c := &s.caller; {
+	case !c.kept:
+		return InterimInGrace
 	case s.revoked:
 		return RevokedInGrace
 	case !c.own && c.known != 0:
@@ -186,7 +197,7 @@ func graceEvents(s *State) Event {
 func (m *model) tidyGrace(s *State) {
 	switch g := &s.grace; {
 	case s.phase == halfInGrace:
-		*g = grace{left: g.left, checked: g.checked}
+		*g = grace{left: g.left, interim: g.interim, checked: g.checked}
 	case s.phase != 0 && m.off&GraceOnlyWhereChosen == 0:
 		*g = grace{}
 	case s.revoked && s.caller.lease != 0:

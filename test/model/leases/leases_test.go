@@ -54,6 +54,13 @@ func graceful() Bounds {
 	return x
 }
 
+// interim has verdicts that no node has noted.
+func interim() Bounds {
+	x := graceful()
+	x.Name, x.Interim = "interim verdicts", true
+	return x
+}
+
 // refreshing has early refreshes. No node is behind, which keeps it small: a refresh is the leader's work.
 func refreshing() Bounds {
 	x := graceful()
@@ -77,7 +84,7 @@ func second() Bounds {
 }
 
 func designed() []Bounds {
-	all := []Bounds{plain(), late(), refounded(), restarts(), second(), graceful(), refreshing()}
+	all := []Bounds{plain(), late(), refounded(), restarts(), second(), graceful(), interim(), refreshing()}
 	switch {
 	case deep:
 		return append(deepened(append(all, first())), visiting())
@@ -108,6 +115,8 @@ func boundsOf(r Rule) Bounds {
 		return visiting()
 	case r >= GraceHeirNeedsVerdict:
 		return refreshing()
+	case r >= GraceInterimAfterLease:
+		return interim()
 	case r >= GraceOnlyWhereChosen:
 		return graceful()
 	}
@@ -160,6 +169,7 @@ func TestAsDesigned(t *testing.T) {
 	}
 	if !testkit.Quick() {
 		events[AcceptedInGrace], events[MovedInGrace] = "a token got grace", "a token got grace after a move"
+		events[InterimInGrace] = "an interim verdict gave grace"
 		events[RevokedInGrace], events[RefreshedAfterRevoke] = "a revoked token got grace", "an early refresh arrived after the Revoke"
 	}
 	for event, what := range events {

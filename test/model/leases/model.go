@@ -37,6 +37,9 @@ type Bounds struct {
 	Grace bool
 	// Refreshes lets a caller with grace refresh the token early.
 	Refreshes bool
+	// Interim lets a caller with grace keep verdicts of any node while it has no lease. It then caches none, as the two kinds do not
+	// affect each other.
+	Interim bool
 	// Visits selects the model of visits.go, which has no other bounds.
 	Visits bool
 }
@@ -77,6 +80,7 @@ const (
 	RefreshedAfterRevoke
 	IdleBeforeGrace
 	InheritedInGrace
+	InterimInGrace
 )
 
 // Action is one step of a run.
@@ -151,7 +155,9 @@ func (m *model) successors(s *State) {
 	m.ask(s)
 	m.answer(s)
 	m.take(s)
-	m.judge(s)
+	if !m.bounds.Interim {
+		m.judge(s)
+	}
 	m.leave(s)
 	m.pass(s)
 	if m.bounds.Grace {

@@ -114,6 +114,13 @@ const (
 	// Without it no promise is broken, but C has nothing to accept if an outage begins just after it has moved.
 	GraceKeepsVerdicts
 
+	// Without it: A does not know that C has the token, so the Revoke returns under A's lease, and C does not hear of it.
+	GraceInterimAfterLease
+	// Without it: the same happens under the next lease.
+	GraceInterimEndsWithLease
+	// Without it: a response without a lease names the key, and C goes on accepting the token.
+	GraceInterimDropsReported
+
 	// Without it: C drops the token while its early refresh is under way, and then caches the new one.
 	GraceHeirNeedsVerdict
 	// Without it: C moves from B to A during an early refresh. A does not know that C has the new token.
@@ -147,6 +154,7 @@ var names = [allRules]string{
 	"grace-only-where-chosen", "grace-after-failure", "grace-ends-with-answer", "grace-runs-out", "grace-needs-real-lease",
 	"grace-from-lease-end", "drop-before-grace", "grace-before-verdict", "grace-drops-reported", "grace-refusal-drops",
 	"grace-logout-ends", "grace-logout-remembered", "grace-issued-is-verified", "grace-keeps-verdicts",
+	"grace-interim-after-lease", "grace-interim-ends-with-lease", "grace-interim-drops-reported",
 	"grace-heir-needs-verdict", "grace-heir-same-id", "grace-heir-same-key",
 	"grace-keeps-lease", "grace-caches-new-tokens", "grace-covers-whole-life", "grace-refreshes-early", "grace-refreshes-late",
 	"grace-inherits",
