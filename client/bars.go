@@ -23,6 +23,8 @@ type bar struct {
 	user string
 	// covers selects among the ids of the user's sessions.
 	covers func(session string) bool
+	// keyID, unless empty, limits the bar to the tokens of one key.
+	keyID string
 	// through is when the call returned, by the cluster's time; zero until then. Later tokens are not barred.
 	through time.Time
 }
@@ -38,32 +40,50 @@ type bars struct {
 }
 
 // admit reports whether find has set v to a verdict that no bar covers.
-func (all *bars) admit(v *verdicts.Verdict, find func() bool) bool {
+func (all *bars) admit(token string, v *verdicts.Verdict, find func() bool) bool {
 	all.mu.RLock() // before find, or the verdict and its bar could both be dropped in between
 	defer all.mu.RUnlock()
-	return find() && !all.cover(v)
+	return find() && !all.coverToken(token, v)
 }
 
-// cover reports whether a bar covers a verdict. The caller holds mu.
-func (all *bars) cover(v *verdicts.Verdict) bool {
+// cover reports whether a bar covers a verdict, whatever its key. The caller holds mu.
+func (all *bars) cover(v *verdicts.Verdict) bool { return all.coverToken("", v) }
+
+// coverToken reports whether a bar covers the verdict on a token. The caller holds mu.
+func (all *bars) coverToken(token string, v *verdicts.Verdict) bool {
+	keyID := sync.OnceValue(func() string { return keyIDOf(token) })
 	return slices.ContainsFunc(all.byUser[v.User], func(b *bar) bool {
-		return b.covers(v.Session) && (b.through.IsZero() || !v.IssuedAt.After(b.through))
+		return b.covers(v.Session) && (b.through.IsZero() || !v.IssuedAt.After(b.through)) && (b.keyID == "" || b.keyID == keyID())
 	})
 }
 
 // add adds a bar, unless it is there. The caller holds mu.
-func (all *bars) add(b *bar, cache *verdicts.Table) {
+func (all *bars) add(b *bar, tables []*verdicts.Table) {
 	if slices.Contains(all.byUser[b.user], b) {
 		return
 	}
 	if all.added >= maxBars {
-		cache.DropIf(all.cover)
+		all.dropCovered(tables)
 	}
 	if all.added >= maxBars || all.byUser == nil {
 		all.byUser, all.added, all.settled = map[string][]*bar{}, 0, nil
 	}
 	all.byUser[b.user] = append(all.byUser[b.user], b)
 	all.added++
+}
+
+// dropCovered drops the verdicts that the bars cover. The caller holds mu.
+func (all *bars) dropCovered(tables []*verdicts.Table) {
+	for _, table := range tables {
+		table.DropIf(all.cover)
+		for _, ofUser := range all.byUser {
+			for _, b := range ofUser {
+				if b.keyID != "" {
+					table.Drop(b.keyID)
+				}
+			}
+		}
+	}
 }
 
 // liftSettled lifts the bars of the calls that have succeeded, if the client has a lease.
@@ -92,12 +112,17 @@ type ending struct {
 func (c *Client) ending() *ending { return &ending{client: c} }
 
 func (e *ending) sessionsOf(user string, covers func(session string) bool) *ending {
-	if g := e.client.memory.grace; g != nil && len(user) <= maxBarredNames {
-		b := &bar{user: strings.Clone(user), covers: covers}
+	return e.with(bar{user: user, covers: covers})
+}
+
+func (e *ending) with(wanted bar) *ending {
+	if g := e.client.memory.grace; g != nil && len(wanted.user)+len(wanted.keyID) <= maxBarredNames {
+		b := new(wanted)
+		b.user = strings.Clone(b.user)
 		e.bars = append(e.bars, b)
 		g.bars.mu.Lock()
 		defer g.bars.mu.Unlock()
-		g.bars.add(b, g.memory.cache)
+		g.bars.add(b, g.tables())
 	}
 	return e
 }
@@ -126,11 +151,12 @@ func (e *ending) token(token string) *ending {
 			token = access.Reveal()
 		}
 	}
-	if named := readUnverified(token); named.Session != "" || c.peek(token) != verdicts.Missing {
+	named := readUnverified(token)
+	if named.Session != "" || c.hasVerdict(token) {
 		return e.session(named.User, &named.Session)
 	}
-	if hasTokenHeader(token) {
-		c.memory.cache.Drop(keyIDOf(token))
+	if keyID := keyIDOf(token); keyID != "" && hasTokenHeader(token) {
+		return e.with(bar{user: named.User, covers: func(session string) bool { return session == "" }, keyID: keyID})
 	}
 	return e
 }
@@ -156,7 +182,7 @@ func (e *ending) done(err error) error {
 	defer g.bars.mu.Unlock()
 	for _, b := range e.bars {
 		b.through = g.basis.Load().clusterTime()
-		if g.bars.add(b, g.memory.cache); err == nil {
+		if g.bars.add(b, g.tables()); err == nil {
 			g.bars.settled = append(g.bars.settled, b)
 		}
 	}
@@ -167,16 +193,30 @@ func (e *ending) done(err error) error {
 // that its key has ended, and grace would bring it back.
 func (c *Client) noteRefusal(token string, reason v1.VerifyResponse_Reason) {
 	m := c.memory
-	if m.grace == nil || reason == v1.VerifyResponse_EXPIRED || c.peek(token) == verdicts.Missing {
+	if m.grace != nil && c.hasVerdict(token) {
+		m.dropRefused(token, reason)
+	}
+}
+
+// dropRefused is noteRefusal for a token that is known to be genuine, at a client with grace.
+func (m *memory) dropRefused(token string, reason v1.VerifyResponse_Reason) {
+	if reason == v1.VerifyResponse_EXPIRED {
 		return
 	}
-	keyID := keyIDOf(token) // genuine, as the token is cached
+	keyID := keyIDOf(token)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if reason == v1.VerifyResponse_KEY_NOT_FOUND {
 		m.endedKeys[keyID] = struct{}{}
 	}
-	m.stats.dropped.Add(m.cache.Drop(keyID))
+	for _, table := range m.grace.tables() {
+		m.stats.dropped.Add(table.Drop(keyID))
+	}
+}
+
+// hasVerdict reports whether a client with grace has a verdict on a token, even one that has expired.
+func (c *Client) hasVerdict(token string) bool {
+	return c.memory.grace.find(token, c.audience, time.Time{}, new(verdicts.Verdict))
 }
 
 // peek says whether the cache has a verdict on a token, even one that has expired.

@@ -142,7 +142,7 @@ func (c *Client) refreshEarly(r *http.Request, v *Verified, all credentials) (*V
 		return nil, nil, err
 	}
 	if next.keyID() == v.keyID() { // the cluster may fail before the new token is verified into the cache
-		verdict := verdicts.Verdict{User: next.User, Session: next.Session, IssuedAt: next.IssuedAt, ExpiresAt: next.ExpiresAt}
+		verdict := next.verdict()
 		c.memory.cache.Inherit(token.Reveal(), c.audience, &verdict, all[i].token)
 	}
 	e.token, next.other = token, v.other

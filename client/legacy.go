@@ -140,6 +140,7 @@ var legacyFields = []string{"User", "ExpiresAt", "user", "legacyExpiresAt", "cla
 // adopt returns ErrInvalidToken for a token that can never be adopted. Any other error would keep its user from the
 // login page.
 func (c *Client) adopt(ctx context.Context, hash legacyHash, legacy *LegacyToken) (*Verified, *Token, error) {
+	interim := c.memory.grace.interimTable()
 	res, err := c.sendAdopt(ctx, hash, legacy)
 	if e, ok := errors.AsType[*Error](err); ok && slices.Contains(legacyFields, topField(e.Field)) {
 		e.kind = ErrInvalidToken
@@ -152,7 +153,7 @@ func (c *Client) adopt(ctx context.Context, hash legacyHash, legacy *LegacyToken
 	if err := v.set(res.GetToken(), legacy.User, res); err != nil {
 		return nil, nil, err
 	}
-	c.cacheSoon(res.GetToken())
+	c.coverIssued(interim, res)
 	return v, newRefreshable(res), nil
 }
 

@@ -159,7 +159,7 @@ func (m *memory) store(v *Verified, audience verdicts.Audience, keyID string, of
 		return
 	}
 	if _, ended := m.endedKeys[keyID]; !ended {
-		k := verdicts.Verdict{User: v.User, Session: v.Session, IssuedAt: v.IssuedAt, ExpiresAt: v.ExpiresAt}
+		k := v.verdict()
 		m.cache.Put(v.token.Reveal(), audience, &k, keyID, of.GetUntil().AsTime(), *id)
 	}
 }
@@ -180,7 +180,9 @@ func (m *memory) apply(res *v1.FollowResponse, asked time.Time, seen uint64) {
 	if res.GetEverything() {
 		m.cache.Clear()
 	}
+	m.grace.dropInterim(res)
 	if res.GetEverything() || len(m.endedKeys) > maxEndedKeys {
+		m.grace.rememberEnded(m.endedKeys)
 		clear(m.endedKeys)
 		m.endedSince = max(seen, res.GetThrough()) // a node that is behind does not move it back
 	}

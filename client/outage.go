@@ -43,6 +43,10 @@ type grace struct {
 	hits, misses atomic.Uint64
 	bars         bars
 	uncached     uncached
+	// interim has the verdicts since the last lease; nil while the next is being taken. Only the poller replaces it.
+	interim atomic.Pointer[verdicts.Table]
+	// endedBefore has the keys that memory.endedKeys had before. memory.mu guards it.
+	endedBefore map[string]struct{}
 	// refreshed has the cookies for which an early refresh was just tried.
 	refreshed refusals
 	wakeup    chan struct{}
@@ -125,7 +129,7 @@ func (g *grace) lookup(token string, audience verdicts.Audience, v *Verified) bo
 		return false
 	}
 	var k verdicts.Verdict
-	if !g.bars.admit(&k, func() bool { return g.memory.cache.Peek(token, audience, b.clusterTime(), &k) != verdicts.Missing }) {
+	if !g.bars.admit(token, &k, func() bool { return g.find(token, audience, b.clusterTime(), &k) }) {
 		return false
 	}
 	*v = Verified{User: k.User, Session: k.Session, IssuedAt: k.IssuedAt, ExpiresAt: k.ExpiresAt, token: secret.NewRef(token)}
@@ -149,11 +153,14 @@ func (g *grace) rebase(next *lease) {
 		b.latest = next
 	}
 	g.basis.Store(&b)
+	if g.interim.Load() == nil {
+		g.interim.Store(verdicts.New(min(g.memory.cache.Capacity(), maxInterim)))
+	}
 	if next != nil {
 		g.answered()
 		g.bars.liftSettled(g.memory)
-		pace.Wake(g.uncached.wakeup)
 	}
+	pace.Wake(g.uncached.wakeup)
 	g.wakeProber()
 }
 
@@ -196,6 +203,7 @@ func (g *grace) answered() {
 	defer g.mu.Unlock()
 	if g.answers++; g.inOutage() {
 		g.outage.Store(newOutage())
+		pace.Wake(g.uncached.wakeup)
 	}
 	if g.announced {
 		g.announced = false

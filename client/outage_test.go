@@ -122,3 +122,44 @@ func TestGraceIsLimitedAndNeedsTheCache(t *testing.T) {
 		}
 	}
 }
+
+func TestAnInterimVerdictNeedsATimeWithoutLeasesAndEnds(t *testing.T) {
+	t.Parallel()
+	everything := func(m *memory) {
+		m.apply(&v1.FollowResponse{Through: 2, Everything: true, Time: timestamppb.Now()}, time.Now(), 1)
+	}
+	for name, c := range map[string]struct {
+		// before is before the request, and during and after are before and after the verdict arrives.
+		before, during, after func(*memory)
+		want                  bool
+	}{
+		"nothing happens":           {want: true},
+		"a response has no lease":   {during: func(m *memory) { m.respond(0, "other") }, after: func(m *memory) { m.respond(0) }, want: true},
+		"asked for under a lease":   {before: func(m *memory) { m.respond(time.Second) }, during: func(m *memory) { m.respond(0) }},
+		"a lease comes and goes":    {during: func(m *memory) { m.respond(time.Second); m.respond(0) }},
+		"a lease follows":           {after: func(m *memory) { m.respond(time.Second) }},
+		"its key has ended":         {before: func(m *memory) { m.respond(0, "key") }},
+		"that list was cleared":     {before: func(m *memory) { m.respond(0, "key"); everything(m); everything(m) }},
+		"its key ends":              {after: func(m *memory) { m.respond(0, "key") }},
+		"any key may end meanwhile": {during: everything},
+		"any key may end":           {after: everything},
+	} {
+		withGrace(t, func(t *testing.T, m *memory) {
+			happen := func(event func(*memory)) {
+				if event != nil {
+					event(m)
+				}
+			}
+			m.cache.Clear()
+			m.respond(0)
+			happen(c.before)
+			table := m.grace.interimTable()
+			happen(c.during)
+			now := time.Now()
+			m.grace.keepInterim(table, "token", verdicts.Audience{}, &verdicts.Verdict{IssuedAt: now, ExpiresAt: now.Add(time.Hour)}, "key")
+			if happen(c.after); m.hasGrace() != c.want || m.has("token") {
+				t.Errorf("%s: grace: %v, cached: %v", name, m.hasGrace(), m.has("token"))
+			}
+		})
+	}
+}

@@ -6,6 +6,8 @@ import (
 	"math"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -129,6 +131,7 @@ func (p *poller) request() (wait time.Duration) {
 		p.reset()
 		return 0
 	}
+	p.prepareLease(res)
 	doubtful := p.watches.apply(res)
 	p.apply(res, asked, p.seen)
 	p.watches.resolve(doubtful)
@@ -139,6 +142,21 @@ func (p *poller) request() (wait time.Duration) {
 		p.goroutines.Go(func() { old.goodbye(p.life, p.nodes) }) // its node may be slow to respond
 	}
 	return p.advance(res, address)
+}
+
+// prepareLease caches the interim verdicts before a response's lease ends them. If that fails, the node may have just
+// failed or lost its leader, so it removes the lease from the response. It does that only once in a row if the node does
+// not answer: a busy one needs clients that use their caches.
+func (p *poller) prepareLease(res *v1.FollowResponse) {
+	if res.GetLease().AsDuration() <= 0 {
+		return
+	}
+	switch r, got := &p.current, p.grace.handOver(); {
+	case got != allDone && r.declined.IsZero(), got == someLeft && time.Since(r.declined) < maxBehind:
+		r.declined, res.Lease = cmp.Or(r.declined, time.Now()), durationpb.New(0)
+	default:
+		r.declined = time.Time{}
+	}
 }
 
 // advance changes the state after a response, and returns how long to wait before the next request.

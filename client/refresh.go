@@ -50,11 +50,12 @@ func (c *Client) login(ctx context.Context, req *v1.LoginRequest) (*Token, error
 	if req.GetSession() != "" {
 		replacing.session(req.GetUser(), new(req.GetSession()))
 	}
+	interim := c.memory.grace.interimTable()
 	res, err := c.nodes.Login(ctx, req)
 	if replacing.done(err) != nil {
 		return &Token{}, wrapError("Issue", err)
 	}
-	c.cacheSoon(res.GetToken())
+	c.coverIssued(interim, res)
 	return c.checkCookieSize(newRefreshable(res))
 }
 
@@ -94,11 +95,12 @@ func (c *Client) refresh(ctx context.Context, token string) (*v1.RefreshResponse
 	if !isRefreshToken(token) {
 		return nil, errNotRefreshToken
 	}
+	interim := c.memory.grace.interimTable()
 	res, err := unlessOutage(ctx, c.memory.grace, func(ctx context.Context) (*v1.RefreshResponse, error) {
 		return c.nodes.RefreshUnproven(ctx, &v1.RefreshRequest{RefreshToken: token, Audience: &c.cfg.Audience})
 	})
 	if err == nil {
-		c.cacheSoon(res.GetToken())
+		c.coverIssued(interim, res)
 	} else if errors.Is(err, rpcclient.ErrConflict) { // the session has ended, which a client without a lease may not know
 		_ = c.ending().token(token).done(nil)
 	}

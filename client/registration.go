@@ -35,6 +35,8 @@ type registration struct {
 	// cacheKnown is set once the cache has only verdicts that were requested with id.
 	cacheKnown bool
 	leases     int // how many the node has granted
+	// declined is since when the client has taken none of them; zero if it has taken the last.
+	declined time.Time
 }
 
 func newRegistration() registration {

@@ -178,11 +178,12 @@ func newIssueRequest(
 const maxCookie = 4096
 
 func (c *Client) issue(ctx context.Context, op string, req *v1.IssueRequest) (*Token, error) {
+	interim := c.memory.grace.interimTable()
 	res, err := c.nodes.Issue(ctx, req)
 	if err != nil {
 		return &Token{}, wrapError(op, err)
 	}
-	c.cacheSoon(res.GetToken())
+	c.coverIssued(interim, res)
 	return c.checkCookieSize(newToken(res, req.GetSession()))
 }
 

@@ -1,7 +1,11 @@
 package client
 
 import (
+	"cmp"
+	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,24 +19,45 @@ import (
 const (
 	// maxUncachedBytes limits the tokens that wait to be cached. Others are left out until their next request.
 	maxUncachedBytes = 16 << 20
-	// A token is sent up to maxCacheTries times, cachePause apart: the followed node may be behind.
+	// A token gets up to maxCacheTries verdicts, cachePause apart: the followed node may be behind.
 	maxCacheTries, cachePause = 10, 200 * time.Millisecond
+	// maxBehind is for how long a node can give no verdict on a new token, and still be fresh.
+	maxBehind = 2 * maxFollow
+	// Before it takes a lease, the client tries for maxHandover to cache its interim verdicts, every handoverPause.
+	// Logouts can wait for it meanwhile, so this is well below the second after which it would count as late.
+	maxHandover, handoverPause = 500 * time.Millisecond, 50 * time.Millisecond
 )
 
-// uncached has tokens that are valid, but would get no grace. They are verified into the cache in the background, one
-// batch at a time. It is safe for concurrent use.
+// uncached has tokens that are valid, but that the followed node does not know of. They are verified into the cache in
+// the background, one batch at a time. It is safe for concurrent use.
 type uncached struct {
 	mu sync.Mutex
-	// tries counts how often a token was sent, by audience and token.
-	tries  map[string]map[string]int
+	// tries has the tokens by audience.
+	tries  map[string]map[string]attempts
 	bytes  int
 	wakeup chan struct{}
 }
 
+// attempts has the time of the first answer about a token, and the number of verdicts on it.
+type attempts struct {
+	first    time.Time
+	verdicts int
+}
+
+// progress says how far an attempt to cache tokens has come.
+type progress int
+
+const (
+	noAnswer progress = iota
+	// someLeft usually means that the node is behind.
+	someLeft
+	allDone
+)
+
 // cacheSoon has a token verified into the cache, if the client has grace.
 func (c *Client) cacheSoon(token string) {
 	if g := c.memory.grace; g != nil {
-		g.uncached.add(c.cfg.Audience, token, 0)
+		g.uncached.add(c.cfg.Audience, token)
 	}
 }
 
@@ -42,31 +67,72 @@ func (m *memory) covers(v *Verified, audience verdicts.Audience) bool {
 	return m.cache.Peek(v.token.Reveal(), audience, v.ExpiresAt.Add(-time.Second), new(verdicts.Verdict)) == verdicts.Current
 }
 
-func (u *uncached) add(audience, token string, tries int) {
+func (u *uncached) add(audience, token string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if _, waits := u.tries[audience][token]; waits || tries >= maxCacheTries || u.bytes >= maxUncachedBytes {
+	if _, waits := u.tries[audience][token]; waits || u.bytes >= maxUncachedBytes {
 		return
 	}
 	if u.tries == nil {
-		u.tries = map[string]map[string]int{}
+		u.tries = map[string]map[string]attempts{}
 	}
 	if u.tries[audience] == nil {
-		u.tries[audience] = map[string]int{}
+		u.tries[audience] = map[string]attempts{}
 	}
-	u.tries[audience][strings.Clone(token)] = tries
+	u.tries[audience][strings.Clone(token)] = attempts{}
 	u.bytes += len(token)
 	pace.Wake(u.wakeup)
 }
 
-func (u *uncached) take() (all map[string]map[string]int) {
+// tried notes a node's answer, which may lack a verdict. It removes the token if it is done, or was tried enough.
+func (u *uncached) tried(audience, token string, judged, done bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	all, u.tries, u.bytes = u.tries, nil, 0
+	a, waits := u.tries[audience][token]
+	if !waits {
+		return
+	}
+	if a.first = cmp.Or(a.first, time.Now()); judged {
+		a.verdicts++
+	}
+	if !done && a.verdicts < maxCacheTries && (judged || time.Since(a.first) < maxBehind) {
+		u.tries[audience][token] = a
+		return
+	}
+	u.bytes -= len(token)
+	if delete(u.tries[audience], token); len(u.tries[audience]) == 0 {
+		delete(u.tries, audience)
+	}
+}
+
+// backlog has tokens by audience.
+type backlog map[string][]string
+
+func (u *uncached) list() backlog {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	all := backlog{}
+	for audience, tries := range u.tries {
+		all[audience] = slices.Collect(maps.Keys(tries))
+	}
 	return all
 }
 
-// runCacher verifies the uncached tokens while the client has a lease, until Close.
+// without removes the tokens on which a table has a verdict, or with has == false, those on which it has none.
+func (b backlog) without(table *verdicts.Table, has bool) backlog {
+	for audience, tokens := range b {
+		of := verdicts.AudienceOf(audience)
+		b[audience] = slices.DeleteFunc(tokens, func(token string) bool {
+			return (table.Peek(token, of, time.Time{}, new(verdicts.Verdict)) != verdicts.Missing) == has
+		})
+		if len(b[audience]) == 0 {
+			delete(b, audience)
+		}
+	}
+	return b
+}
+
+// runCacher verifies the uncached tokens, until Close.
 func (g *grace) runCacher() {
 	for m := g.memory; ; {
 		select {
@@ -74,59 +140,97 @@ func (g *grace) runCacher() {
 			return
 		case <-g.uncached.wakeup:
 		}
-		if m.holder() == nil {
-			continue
-		}
-		complete := true
-		for audience, tries := range g.uncached.take() {
-			complete = g.cacheAll(audience, tries) && complete
-		}
-		if !complete {
-			sleep(m.life, cachePause)
+		if began := time.Now(); !g.cacheAll() {
+			sleep(m.life, cachePause-time.Since(began))
+			pace.Wake(g.uncached.wakeup)
 		}
 	}
 }
 
-// cacheAll verifies the tokens of an audience. It puts back those that need another try, and then returns false.
-func (g *grace) cacheAll(audience string, tries map[string]int) bool {
-	var batch []string
-	size, left := 0, len(tries)
-	for token := range tries {
-		batch = append(batch, token)
-		if size, left = size+max(len(token), shortToken), left-1; size < fullBatch && left > 0 {
-			continue
-		}
-		if !g.cacheBatch(audience, batch, tries) {
-			break
-		}
-		batch, size = nil, 0
+// cacheAll verifies the uncached tokens once, and returns false if some need another try. With a lease, it asks the
+// followed node, which may have failed. So when that lease is over, it asks any node for interim verdicts.
+func (g *grace) cacheAll() bool {
+	m := g.memory
+	ctx, cancel := context.WithCancel(m.life) // a deadline would count against the node's health
+	defer cancel()
+	interim, l := g.interimTable(), m.lease.Load()
+	switch {
+	case interim == nil && l != nil:
+		defer time.AfterFunc(l.length-since(l.asked, time.Now()), cancel).Stop()
+		return g.verifyAll(ctx, g.uncached.list(), nil) == allDone
+	case interim == nil || g.inOutage() || g.left(g.basis.Load()) == 0:
+		return true
 	}
-	for token, n := range tries {
-		g.uncached.add(audience, token, n)
-	}
-	return len(tries) == 0
+	return g.verifyAll(ctx, g.uncached.list().without(interim, true), interim) == allDone
 }
 
-// cacheBatch removes from tries the tokens that are cached now, or invalid. It returns false if the node did not answer.
-func (g *grace) cacheBatch(audience string, tokens []string, tries map[string]int) bool {
-	m, cachedFor := g.memory, verdicts.AudienceOf(audience)
-	res, err := m.nodes.VerifyAtFollowed(m.life,
-		&v1.VerifyBatchRequest{Tokens: tokens, Audience: audience, OmitClaims: true, CallerId: m.callerID()})
-	if errors.Is(err, rpcclient.ErrUnavailable) || errors.Is(err, rpcclient.ErrDeadlineExceeded) {
-		return false
+// handOver has the followed node verify the tokens with interim verdicts, which its lease is about to end.
+func (g *grace) handOver() progress {
+	interim := g.interimTable()
+	if interim == nil {
+		return allDone
 	}
-	for i, token := range tokens {
-		if tries[token]++; len(res.GetResults()) != len(tokens) {
-			continue
+	ctx, cancel := context.WithCancel(g.memory.life)
+	defer cancel()
+	defer time.AfterFunc(maxHandover, cancel).Stop()
+	all, best := g.uncached.list(), noAnswer
+	lacking := func() bool { return len(all.without(interim, false).without(g.memory.cache, true)) > 0 }
+	for best != allDone && lacking() {
+		if ctx.Err() != nil {
+			return best
 		}
+		if best = max(best, g.verifyAll(ctx, all, nil)); best != allDone && lacking() {
+			sleep(ctx, handoverPause)
+		}
+	}
+	return allDone
+}
+
+// verifyAll verifies tokens at the followed node, or for an interim table at any.
+func (g *grace) verifyAll(ctx context.Context, all backlog, interim *verdicts.Table) progress {
+	verify, result := g.memory.nodes.VerifyAtFollowed, allDone
+	if interim != nil {
+		verify = g.memory.nodes.VerifyBatch
+	}
+	for audience, tokens := range all {
+		for len(tokens) > 0 {
+			n := 0
+			for size := 0; n < len(tokens) && size < fullBatch; n++ {
+				size += max(len(tokens[n]), shortToken)
+			}
+			req := &v1.VerifyBatchRequest{Tokens: tokens[:n], Audience: audience, OmitClaims: true, CallerId: g.memory.callerID()}
+			res, err := verify(ctx, req)
+			if ctx.Err() != nil || errors.Is(err, rpcclient.ErrUnavailable) || errors.Is(err, rpcclient.ErrDeadlineExceeded) {
+				return noAnswer
+			}
+			if tokens = tokens[n:]; !g.storeAll(req, res.GetResults(), interim) {
+				result = someLeft
+			}
+		}
+	}
+	return result
+}
+
+// storeAll stores the verdicts of a batch. It returns false if a token needs another try.
+func (g *grace) storeAll(req *v1.VerifyBatchRequest, results []*v1.VerifyBatchResponse_Result, interim *verdicts.Table) bool {
+	m, audience, complete := g.memory, verdicts.AudienceOf(req.GetAudience()), true
+	for i, token := range req.GetTokens() {
 		var v Verified
-		verdict := res.GetResults()[i].GetVerdict()
-		if verdict.GetKept() != nil && v.set(token, verdict.GetUser(), verdict) == nil {
-			m.store(&v, cachedFor, verdict.GetKeyId(), verdict.GetKept())
+		var verdict *v1.VerifyResponse
+		if len(results) == len(req.GetTokens()) {
+			verdict = results[i].GetVerdict()
 		}
-		if verdict != nil && !verdict.GetValid() || m.covers(&v, cachedFor) {
-			delete(tries, token)
+		refused := verdict != nil && !verdict.GetValid()
+		if refused && g.find(token, audience, time.Time{}, new(verdicts.Verdict)) {
+			m.dropRefused(token, verdict.GetReason())
+		} else if verdict.GetValid() && v.set(token, verdict.GetUser(), verdict) == nil {
+			if g.keepInterim(interim, token, audience, new(v.verdict()), verdict.GetKeyId()); verdict.GetKept() != nil {
+				m.store(&v, audience, verdict.GetKeyId(), verdict.GetKept())
+			}
 		}
+		done := refused || m.covers(&v, audience)
+		g.uncached.tried(req.GetAudience(), token, verdict != nil, done)
+		complete = complete && done
 	}
-	return true
+	return complete
 }

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/keyquorum/keyquorum/client/internal/verdicts"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/secret"
 	"github.com/keyquorum/keyquorum/internal/strictjson"
@@ -26,7 +27,7 @@ type Verified struct {
 	// IssuedAt and ExpiresAt are those of the token.
 	IssuedAt, ExpiresAt time.Time
 	// InGrace means that the middleware accepted the token during an outage, without a lease: see Config.Grace. It was
-	// valid when the outage began, but its session may have ended since. Verify never sets it.
+	// valid before the outage, but its session may have ended since. Verify never sets it.
 	InGrace bool
 
 	// token is empty if the application built the struct itself. From FakeUser, it has only a payload.
@@ -46,6 +47,10 @@ func (v *Verified) check() error {
 func (v *Verified) header() string {
 	header, _, _ := strings.Cut(v.token.Reveal(), ".")
 	return header
+}
+
+func (v *Verified) verdict() verdicts.Verdict {
+	return verdicts.Verdict{User: v.User, Session: v.Session, IssuedAt: v.IssuedAt, ExpiresAt: v.ExpiresAt}
 }
 
 func (v *Verified) payload() string { return payloadOf(v.token.Reveal()) }
@@ -113,6 +118,7 @@ func (c *Client) askNodes(ctx context.Context, token string, v *Verified) (*Veri
 	if !wellFormed(token) {
 		return nil, invalid(v1.VerifyResponse_MALFORMED)
 	}
+	interim := c.memory.grace.interimTable()
 	res, err := unlessOutage(ctx, c.memory.grace, func(ctx context.Context) (*v1.VerifyResponse, error) {
 		return c.batcher.verify(ctx, token, c.cfg.Audience)
 	})
@@ -128,6 +134,7 @@ func (c *Client) askNodes(ctx context.Context, token string, v *Verified) (*Veri
 	}
 	c.memory.store(v, c.audience, res.GetKeyId(), res.GetKept())
 	if c.memory.grace.answered(); c.memory.grace != nil && !c.memory.covers(v, c.audience) {
+		c.memory.grace.keepInterim(interim, token, c.audience, new(v.verdict()), res.GetKeyId())
 		c.cacheSoon(token)
 	}
 	return v, nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -125,5 +126,31 @@ func TestGraceGivesALoggedOutUserNoNewSession(t *testing.T) {
 		if !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("RestartLogin: %v", err)
 		}
+	})
+}
+
+// The front cannot tell whether the token is genuine, and caches it only later.
+func TestGraceEndsForAnUnseenTokenOfTheUnnamedSessionWhoseLogoutFails(t *testing.T) {
+	inFront(t, func(t *testing.T, f *front) {
+		other := newService(t, f.c, "other")
+		ada, err := other.Issue(t.Context(), "ada", nil)
+		succeed(t, err)
+		bob, err := other.Issue(t.Context(), "bob", nil)
+		succeed(t, err)
+		f.follow(f.c.Leader())
+		f.intercept("/Revoke", http.StatusServiceUnavailable, cutOffError)
+		header, _, _ := strings.Cut(ada.Reveal(), ".")
+		_, rest, _ := strings.Cut(bob.Reveal(), ".")
+		for _, token := range []string{ada.Reveal(), header + "." + rest} {
+			if err := f.RevokeToken(briefly(t), token); !errors.Is(err, client.ErrUnavailable) {
+				t.Fatal(err)
+			}
+		}
+		f.expect(fresh, "after the failed logout", ada)
+		f.expect(fresh, "another user", bob)
+		time.Sleep(time.Second)
+		f.cutOff()
+		f.expect(unavailable, "in an outage", ada)
+		f.expect(marked, "the user whom a forged token has named", bob)
 	})
 }

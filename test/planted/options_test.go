@@ -180,6 +180,15 @@ var tests = map[string][2]string{
 	"grace-refreshes-late":        {"test/cluster", "TestGraceRefreshesEarly"},
 	"grace-refreshes-own-session": {"test/cluster", "TestGraceRefreshesEarly"},
 
+	"grace-interim-after-lease":     {"test/cluster", "TestGraceLacksAnUncachedTokenThatIsLoggedOutUnderALease"},
+	"grace-interim-ends-with-lease": {"test/cluster", "TestGraceLacksAnUncachedTokenThatIsLoggedOutUnderALease"},
+	"grace-interim-drops-reported":  {"client", "TestAnInterimVerdictNeedsATimeWithoutLeasesAndEnds"},
+	"grace-interim-is-kept":         {"test/cluster", "TestGraceCoversATokenThatArrivesWithoutALease"},
+	"grace-interim-is-asked-for":    {"test/cluster", "TestGraceCoversATokenThatArrivesUnderTheLastLease"},
+	"grace-interim-is-handed-over":  {"test/cluster", "TestGraceCarriesATokenOverToTheNextLease"},
+	"grace-interim-outwaits-a-node": {"test/cluster", "TestGraceTakesNoLeaseFromANodeThatIsBehindALogin"},
+	"grace-logout-bars-the-key":     {"test/cluster", "TestGraceEndsForAnUnseenTokenOfTheUnnamedSessionWhoseLogoutFails"},
+
 	"grace-heir-needs-verdict":      {"test/cluster", "TestAnEarlyRefreshRevivesNoLogoutThatOvertakesItsResponse"},
 	"grace-heir-same-id":            {"client/internal/verdicts", "TestAnInheritedVerdictEndsWithItsParent"},
 	"grace-heir-same-key":           {"test/cluster", "TestATokenInheritsNoVerdictOnAnotherKey"},
