@@ -61,6 +61,7 @@ var options = map[string]sim.Options{
 	"grace-logout-ends":       outages,
 	"grace-logout-remembered": outages,
 	"grace-keeps-expiry":      outages,
+	"grace-keeps-lease":       outages,
 }
 
 // sample has the faults that the simulation searches for at the level full. Each takes few seeds, and they need different checks.

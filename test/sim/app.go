@@ -51,6 +51,8 @@ type app struct {
 	marked atomic.Int64
 	// regular has the tokens of a user who comes for each outage.
 	regular book
+	// idle is set while it gets no requests.
+	idle atomic.Bool
 	// outage is the one in progress, and reconnected the end of the last one; nil for none.
 	outage      atomic.Pointer[outage]
 	reconnected atomic.Pointer[time.Time]
@@ -157,8 +159,11 @@ func (a *app) verifyAgain(user string) {
 	}
 }
 
-// running returns the application's process; nil if none runs.
+// running returns the application's process; nil if none runs, or it is to get no requests.
 func (a *app) running() *process {
+	if a.idle.Load() {
+		return nil
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.process

@@ -30,10 +30,12 @@ const (
 	visitPause, visitLead = 400 * time.Millisecond, 2 * visitPause
 	// unmarkedAfter is how soon the marks must be gone after an outage, if there is no other fault.
 	unmarkedAfter = 2 * time.Second
+	// After idleFor, a client without grace would have returned its lease. One with grace gets another within nextLease.
+	idleFor, nextLease = 13 * time.Second, 6 * time.Second
 )
 
-// planGrace gives one application a grace, and outages that are shorter and longer than that. It leaves plans alone that are about other
-// faults.
+// planGrace gives one application a grace, and outages that are shorter and longer than that. In one seed of four, it is idle before
+// the first. It leaves plans alone that are about other faults.
 func (p *Plan) planGrace(seed uint64, opts Options) {
 	if len(opts.Faults) > 0 && !opts.asks(AppOutage) {
 		return
@@ -41,14 +43,20 @@ func (p *Plan) planGrace(seed uint64, opts Options) {
 	r := source(seed, "grace")
 	draw := func(least, most int) time.Duration { return time.Duration(least+r.IntN(most-least)) * time.Millisecond }
 	p.Grace = draw(2000, 5000)
-	for at := warmUp + draw(1000, 8000); ; {
+	for at, idle := warmUp+draw(1000, 8000), seed%4 == 1; ; idle = false {
 		// The lease lasts for up to 2.5 s more.
 		s := Step{Fault: AppOutage, At: at, For: draw(3000, 5000) + p.Grace*time.Duration(r.IntN(2)), Who: firstApp + frontApp, Other: none}
 		s.Hangs = r.IntN(2) == 0
-		if at += s.For + draw(2000, 12_000); s.At+s.For > p.Duration {
+		end := s.At + s.For
+		if s.Idle = idle; idle {
+			at, end = at+idleFor+nextLease, end+idleFor
+		}
+		if at += s.For + draw(2000, 12_000); end > p.Duration {
 			return
 		}
-		p.Steps = append(p.Steps, s)
+		p.Steps = append(slices.DeleteFunc(p.Steps, func(other Step) bool { // a new process would have nothing to keep while it is idle
+			return idle && other.Who == s.Who && (other.Fault == AppRestart || other.Fault == AppBalanced) && other.At < end && other.At+other.For > s.At
+		}), s)
 	}
 }
 
@@ -90,6 +98,12 @@ func (f *front) lent(end time.Time) {
 	}
 }
 
+func (f *front) lastLent() time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.leaseEnd
+}
+
 // batched notes that a batch of verdicts arrives.
 func (f *front) batched() {
 	f.mu.Lock()
@@ -105,12 +119,14 @@ func (f *front) describe(o *judge.Op, token held) {
 	o.Front.LeaseEnd, o.Front.Batch = f.leaseEnd, f.batch
 }
 
-// routes are a front's kinds of request. One without a method is a call of Verify.
-var routes = []struct {
+// route is a kind of request to a front. The last has no method, and is a call of Verify.
+type route struct {
 	mode             client.GraceMode
 	method, override string
 	graceful         bool
-}{
+}
+
+var routes = []route{
 	{client.GraceForReads, http.MethodGet, "", true},
 	{client.GraceNever, http.MethodGet, "", false},
 	{client.GraceForReads, http.MethodHead, "", true},
@@ -121,33 +137,47 @@ var routes = []struct {
 	{client.GraceForAllMethods, "", "", false},
 }
 
-func bearer(ctx context.Context, method string, token held) *http.Request {
-	r := httptest.NewRequestWithContext(ctx, method, "/", http.NoBody)
+func (to route) request(ctx context.Context) *http.Request {
+	r := httptest.NewRequestWithContext(ctx, to.method, "/", http.NoBody)
+	if to.override != "" {
+		r.Header.Set("X-Http-Method-Override", to.override)
+	}
+	return r
+}
+
+func bearer(r *http.Request, token held) *http.Request {
 	r.Header.Set("Authorization", "Bearer "+token.raw)
 	return r
 }
 
 // serve sends a request with the token to the next route of a process with grace.
 func (a *app) serve(ctx context.Context, p *process, o *judge.Op, token held) {
-	route := routes[int(p.front.requests.Add(1))%len(routes)]
-	if !route.graceful && a.outage.Load() != nil {
+	a.route(ctx, p, o, routes[int(p.front.requests.Add(1))%len(routes)], func(ctx context.Context, view *client.Client, to route) {
+		if to.method == "" {
+			o.Verified(ctx, view, token.raw)
+		} else {
+			o.Guarded(view, bearer(to.request(ctx), token))
+		}
+	})
+	a.served(p, o, token)
+}
+
+// route describes the route and the state of the process in o, and then has the request sent.
+func (a *app) route(ctx context.Context, p *process, o *judge.Op, to route, send func(context.Context, *client.Client, route)) {
+	if !to.graceful && a.outage.Load() != nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, outageTimeout)
 		defer cancel()
 	}
 	stats := p.Stats()
-	if o.Front.Graceful, o.Front.Leased = route.graceful, stats.LeaseAge >= 0; stats.InGrace {
+	if o.Front.Graceful, o.Front.Leased = to.graceful, stats.LeaseAge >= 0; stats.InGrace {
 		a.checkOutage(o)
 	}
-	if view := p.WithGrace(route.mode); route.method == "" {
-		o.Verified(ctx, view, token.raw)
-	} else {
-		r := bearer(ctx, route.method, token)
-		if route.override != "" {
-			r.Header.Set("X-Http-Method-Override", route.override)
-		}
-		o.Guarded(view, r)
-	}
+	send(ctx, p.WithGrace(to.mode), to)
+}
+
+// served completes the operation of a request.
+func (a *app) served(p *process, o *judge.Op, token held) {
 	if p.front.describe(o, token); o.Front.Marked {
 		a.marked.Add(1)
 		a.checkOutage(o)
@@ -194,9 +224,11 @@ func (w *World) appOutage(s Step) string {
 		v.logIn(end)
 	}
 	v.browse(visitLead)
+	rested := s.Idle && a.rest()
 	v.logOutAtNode(endsBefore)
 	w.sleep(visitPause)
 	a.outage.Store(cut)
+	a.idle.Store(false)
 	v.logOutAtNode(endsDuring)
 	v.browse(s.For / 2)
 	v.logOutAtFront()
@@ -204,10 +236,32 @@ func (w *World) appOutage(s Step) string {
 	a.reconnected.Store(new(time.Now()))
 	a.outage.Store(nil)
 	close(cut.over)
-	if n := a.marked.Load() - before; n > 0 {
-		return fmt.Sprintf("it accepted %d tokens in grace", n)
+	n := a.marked.Load() - before
+	if n == 0 {
+		return ""
 	}
-	return ""
+	if rested {
+		w.countFront(FrontCounts{IdleMarked: 1})
+	}
+	return fmt.Sprintf("it accepted %d tokens in grace", n)
+}
+
+// rest keeps all requests from the application, and reports whether its process still gets leases after the idle limit.
+func (a *app) rest() bool {
+	p := a.running()
+	a.idle.Store(true)
+	if !a.world.sleep(idleFor) || p == nil {
+		return false
+	}
+	last := p.front.lastLent()
+	if a.world.await(nextLease, func() bool { return p.front.lastLent().After(last) }) {
+		a.world.countFront(FrontCounts{Idle: 1})
+		return true
+	}
+	if a.hasOnlyOutages() {
+		a.world.violation("P12: the idle front has no lease, and so misses logouts")
+	}
+	return false
 }
 
 // atNode makes a call at a random node, and does not wait for it.
@@ -266,7 +320,7 @@ func (v *visit) logOutAtFront() {
 	case 1:
 		err = p.RevokeToken(ctx, token.raw)
 	default:
-		_, err = p.LogoutBrowser(httptest.NewRecorder(), bearer(ctx, http.MethodPost, token))
+		_, err = p.LogoutBrowser(httptest.NewRecorder(), bearer(route{method: http.MethodPost}.request(ctx), token))
 	}
 	if err == nil {
 		v.world.violation("P12: the logout of %s has succeeded without a cluster", token.session)

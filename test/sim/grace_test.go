@@ -17,6 +17,9 @@ func TestGrace(t *testing.T) {
 		if r.Bit[sim.AppOutage] == 0 && slices.ContainsFunc(r.Plan.Steps, outlastsLease) {
 			t.Errorf("no token was accepted in grace\n%s", r.Story())
 		}
+		if r.Front.Early == 0 {
+			t.Errorf("no token was refreshed early\n%s", r.Story())
+		}
 	})
 }
 
@@ -28,6 +31,11 @@ func lackingGrace() []string {
 		{"strict requests that failed within the grace", total.grace.Strict, 500},
 		{"graceful requests that failed after the grace", total.grace.RunOut, 100},
 		{"failed logouts at a front", total.grace.Logouts, 50},
+		{"early refreshes", total.front.Early, 200},
+		{"acceptances in grace of tokens from early refreshes", total.front.EarlyMarked, 25},
+		{"requests with such tokens after their logouts", total.front.EarlyEnded, 100},
+		{"leases of a front after its idle limit", total.front.Idle, 8},
+		{"outages with grace right after such idleness", total.front.IdleMarked, 3},
 	})
 }
 

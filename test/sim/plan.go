@@ -109,6 +109,8 @@ type Step struct {
 	Apart, Moved bool
 	// Hangs has requests get no answer, where they would fail at once.
 	Hangs bool
+	// Idle has the application get no requests for longer than the idle limit, before its outage.
+	Idle bool
 }
 
 func (s Step) String() string {
@@ -140,6 +142,9 @@ func (s Step) String() string {
 	}
 	if s.Apart {
 		fmt.Fprint(&b, " while it is cut off")
+	}
+	if s.Idle {
+		fmt.Fprint(&b, " after it was idle")
 	}
 	if s.Hangs {
 		fmt.Fprint(&b, ", whose requests hang,")

@@ -73,6 +73,8 @@ type Report struct {
 	// Browsers counts the refreshes. Finality counts the tokens that were verified after a call had ended them, by call.
 	Browsers browsers.Counts
 	Finality map[string]int
+	// Front counts the early refreshes and the idle times of the application with grace.
+	Front FrontCounts
 	// Late counts the late calls that a node has answered.
 	Late map[Delivery]int
 
@@ -140,7 +142,7 @@ func (w *World) judgeHistory(r *Report) {
 		history, violations = judge.Resolve(history, w.records)
 	}
 	rules := judge.Rules{Mode: w.plan.Mode, ForgetAfter: w.plan.ForgetAfter}
-	for _, v := range slices.Concat(violations, judge.Check(rules, history), judge.CheckOverwrites(w.values.All())) {
+	for _, v := range slices.Concat(violations, checkHistory(rules, history), judge.CheckOverwrites(w.values.All())) {
 		r.Violations = append(r.Violations, v.String())
 	}
 	w.checkLogins(r, browsers.Revocations(history))
@@ -162,7 +164,7 @@ func (w *World) report() Report {
 	r := Report{
 		Seed: w.seed, Plan: w.plan, Violations: w.violations, Notes: w.notes, Bit: w.bites, Tried: w.tried,
 		Outcomes: make(map[string]int), Simulated: w.lasted, History: w.history.All(),
-		Watched: time.Duration(w.timely.watched.Load()), Finality: w.finality, Late: w.courier.delivered(),
+		Watched: time.Duration(w.timely.watched.Load()), Finality: w.finality, Late: w.courier.delivered(), Front: w.front,
 	}
 	r.Operations = len(r.History)
 	for _, o := range r.History {
@@ -288,6 +290,11 @@ func (w *World) runFaults(lib *rpcclient.Client) {
 	for _, a := range w.apps {
 		for i := range handlers {
 			busy.Go(func() { a.handle(w.random(fmt.Sprint(a.host, i)), until) })
+		}
+	}
+	if front := w.apps[frontApp]; front.grace != 0 {
+		for i := range cookieUsers {
+			busy.Go(func() { front.sendCookies(fmt.Sprint(cookiePrefix, i), until) })
 		}
 	}
 	w.work(w.books, lib, until)

@@ -30,6 +30,7 @@ var total struct {
 	browsers                             browsers.Counts
 	late                                 map[sim.Delivery]int
 	grace                                judge.GraceCounts
+	front                                sim.FrontCounts
 }
 
 // TestMain prints the sum of all seeds at the end.
@@ -46,7 +47,7 @@ func TestMain(m *testing.M) {
 		fmt.Println(total.outcomes)
 		fmt.Printf("browsers: %+v; checks of finality: %v\n", total.browsers, total.finality)
 		fmt.Println("late calls:", total.late)
-		fmt.Printf("grace: %+v\n", total.grace)
+		fmt.Printf("grace: %+v; the front: %+v\n", total.grace, total.front)
 		fmt.Printf("P5 was looked at for %.2f hours\n", total.watched.Hours())
 		fmt.Printf("%d seeds, %.2f simulated hours, %d faults that bit, %d operations, %d of them from the memory of applications, %d violations\n",
 			total.seeds, total.simulated.Hours(), total.bites, total.operations, total.remembered, total.violations)
@@ -121,6 +122,7 @@ func add(r sim.Report) {
 	total.remembered += r.Remembered
 	total.browsers.Add(r.Browsers)
 	total.grace.Add(r.History)
+	total.front.Add(r.Front)
 	for call, n := range r.Finality {
 		total.finality[call] += n
 	}

@@ -74,6 +74,7 @@ type World struct {
 	violations []string
 	suspicions []suspicion
 	finality   map[string]int
+	front      FrontCounts
 	ended      map[string]ended // by user
 	notes      []string
 	bites      map[Fault]int
