@@ -54,14 +54,15 @@ var options = map[string]sim.Options{
 	"ticks-of-earlier-leaders-forgotten":      only(sim.Lone, sim.Halves, sim.OneWay, sim.Pause),
 	"tokens-issued-before-all-have-the-time":  only(sim.ClocksOff),
 
-	"grace-only-where-chosen": outages,
-	"grace-after-failure":     outages,
-	"grace-ends-with-answer":  outages,
-	"grace-runs-out":          outages,
-	"grace-logout-ends":       outages,
-	"grace-logout-remembered": outages,
-	"grace-keeps-expiry":      outages,
-	"grace-keeps-lease":       outages,
+	"grace-only-where-chosen":  outages,
+	"grace-after-failure":      outages,
+	"grace-ends-with-answer":   outages,
+	"grace-runs-out":           outages,
+	"grace-logout-ends":        outages,
+	"grace-logout-remembered":  outages,
+	"grace-keeps-expiry":       outages,
+	"grace-keeps-lease":        outages,
+	"grace-heir-needs-verdict": outages,
 }
 
 // sample has the faults that the simulation searches for at the level full. Each takes few seeds, and they need different checks.

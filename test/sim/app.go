@@ -231,6 +231,9 @@ func (t *answers) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err == nil && r.URL.Path == keyquorumv1connect.TokenServiceVerifyBatchProcedure {
 		t.front.batched()
 	}
+	if err == nil && r.URL.Path == keyquorumv1connect.LoginServiceRefreshProcedure {
+		time.Sleep(refreshDelay)
+	}
 	return res, err
 }
 

@@ -24,10 +24,14 @@ const (
 	cookiePrefix, cookieUsers = "cookies-", 2
 	// cookieTTL is the life of their tokens.
 	cookieTTL = 6 * time.Second
+	// refreshDelay delays the responses to their refreshes, so that a logout can overtake one. The middleware waits for 250 ms.
+	refreshDelay = 120 * time.Millisecond
 )
 
 // FrontCounts shows that the application with grace has refreshed early, and has been idle.
 type FrontCounts struct {
+	// Logins counts the sessions with cookies.
+	Logins int
 	// Early counts the early refreshes, EarlyMarked the acceptances in grace of their tokens, and EarlyEnded the requests with one after
 	// its logout had returned.
 	Early, EarlyMarked, EarlyEnded int
@@ -37,6 +41,7 @@ type FrontCounts struct {
 
 // Add adds other counts.
 func (c *FrontCounts) Add(other FrontCounts) {
+	c.Logins += other.Logins
 	c.Early += other.Early
 	c.EarlyMarked += other.EarlyMarked
 	c.EarlyEnded += other.EarlyEnded
@@ -76,6 +81,7 @@ func (a *app) sendCookies(name string, until time.Time) {
 		if cancel(); err == nil {
 			j.login, j.refresh = login, login.GetRefreshToken()
 			j.access = held{raw: login.GetToken(), session: login.GetSession(), key: j.key(login.GetKeyId()), expires: login.GetExpiresAt().AsTime()}
+			w.countFront(FrontCounts{Logins: 1})
 			j.browse(until)
 		}
 	}
@@ -99,7 +105,7 @@ func (j *jar) browse(until time.Time) {
 }
 
 func (j *jar) logOut(c *worker) {
-	time.Sleep(time.Duration(c.rng.IntN(20)) * time.Millisecond)
+	time.Sleep(time.Duration(c.rng.IntN(60)) * time.Millisecond)
 	ctx, cancel := bounded(5 * time.Second)
 	defer cancel()
 	o := j.world.history.Begin(judge.Revoke, j.book.user)

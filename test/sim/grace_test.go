@@ -17,7 +17,7 @@ func TestGrace(t *testing.T) {
 		if r.Bit[sim.AppOutage] == 0 && slices.ContainsFunc(r.Plan.Steps, outlastsLease) {
 			t.Errorf("no token was accepted in grace\n%s", r.Story())
 		}
-		if r.Front.Early == 0 {
+		if r.Front.Logins > 0 && r.Front.Early == 0 { // a cluster in an old format has no logins
 			t.Errorf("no token was refreshed early\n%s", r.Story())
 		}
 	})
