@@ -323,20 +323,22 @@ func TestGraceDelaysNoLeaseForAnExpiredToken(t *testing.T) {
 
 // The node has a lease to give, but has lost its leader before it has heard of the login.
 func TestGraceTakesNoLeaseFromANodeThatIsBehindALogin(t *testing.T) {
-	in(t, func(t *testing.T) {
-		c := cluster.New(t, 3, cluster.Options{})
-		f, leader, followers := newFront(t, c), c.Leader(), c.Followers()
-		f.follow(followers[0])
-		f.loseLease()
-		c.Net.Cut(leader.Host, followers[0].Host)
-		ada, err := f.Issue(t.Context(), "ada", nil)
-		succeed(t, err)
-		c.Kill(leader)
-		c.Kill(followers[1])
-		f.tamper.Store(nil)
-		time.Sleep(20 * time.Second)
-		f.expect(marked, "in the outage", ada)
-	})
+	for range 10 { // whether the front finds that node in time is a matter of chance
+		in(t, func(t *testing.T) {
+			c := cluster.New(t, 3, cluster.Options{})
+			f, leader, followers := newFront(t, c), c.Leader(), c.Followers()
+			f.follow(followers[0])
+			f.loseLease()
+			c.Net.Cut(leader.Host, followers[0].Host)
+			ada, err := f.Issue(t.Context(), "ada", nil)
+			succeed(t, err)
+			c.Kill(leader)
+			c.Kill(followers[1])
+			f.tamper.Store(nil)
+			time.Sleep(20 * time.Second)
+			f.expect(marked, "in the outage", ada)
+		})
+	}
 }
 
 func TestGraceLacksATokenWithoutALeaseWhoseEndTheFrontKnowsOf(t *testing.T) {
