@@ -12,7 +12,7 @@ import (
 // TestGrace has no faults but the outages of the application with grace. So it also checks that the marks end with them.
 func TestGrace(t *testing.T) {
 	eachSeed(t, 0, 2, 20, func(t *testing.T, seed uint64) {
-		r := run(t, seed, sim.Options{Faults: []sim.Fault{sim.AppOutage}, Duration: 30 * time.Second})
+		r := run(t, seed, sim.Options{Faults: []sim.Fault{sim.AppOutage}, Duration: 50 * time.Second}) // time for outages after an idle one
 		outlastsLease := func(s sim.Step) bool { return s.For > 5*time.Second }
 		if r.Bit[sim.AppOutage] == 0 && slices.ContainsFunc(r.Plan.Steps, outlastsLease) {
 			t.Errorf("no token was accepted in grace\n%s", r.Story())
