@@ -156,8 +156,8 @@ func (c *Setup) plannedNodes() ([]setupNode, error) {
 		return existing, nil
 	}
 	if started && slices.ContainsFunc(nodes, setupNode.exposed) && isLoopbackHost(state.Hosts[0]) {
-		return nil, fmt.Errorf(`other machines cannot reach %s at %s: first restart it with `+
-			`"keyquorum start %s --host HOST"`, firstNode, state.Hosts[0], c.Dir)
+		return nil, fmt.Errorf(`other machines cannot reach %s at %s: add the nodes with `+
+			`"keyquorum grow %[3]s --node %[1]s=HOST --node ...", or first restart it with "keyquorum start %[3]s --host HOST"`, firstNode, state.Hosts[0], c.Dir)
 	}
 	for i, n := range nodes {
 		if started && (n.name == firstNode || !n.local) { // other machines use the same ports

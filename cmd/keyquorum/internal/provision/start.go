@@ -82,6 +82,10 @@ func (c *Start) run(ctx context.Context, s *cli.Session) error {
 	for _, path := range dir.closeSecrets() {
 		s.Warnf("%s was open to this process's group, as after Kubernetes' fsGroup: its mode was corrected", path)
 	}
+	if len(c.Host) > 0 && isLoopbackHost(c.Host[0]) && dir.spansMachines() {
+		s.Warnf("--host %s: ignored, as the other nodes could not reach this one there: remove the flag", c.Host[0])
+		c.Host = nil
+	}
 	if err := dir.prepare(ctx, c.Host, c.port); err != nil {
 		return err
 	}
@@ -91,6 +95,9 @@ func (c *Start) run(ctx context.Context, s *cli.Session) error {
 	}
 	c.log = serve.Logger(s.Err)
 	defer gcpolicy.Start(c.log)()
+	if dir.established() {
+		dir.markMachine(c.log)
+	}
 	dir.renew(c.log) // also if the data is lost: the recovery needs valid certificates
 	if err := dir.checkIntact(serve); err != nil {
 		return err
@@ -145,7 +152,7 @@ func (c *Start) readSettings(s *cli.Session, path string) (*run.Serve, error) {
 // bootstrap founds the cluster on the first run, provides the application's credential, and reports readiness.
 func (c *Start) bootstrap(ctx context.Context, s *cli.Session, dir *startDir, m *server.Server) error {
 	lost := dir.checkAddress(ctx, m.RPCAddress, c.log) // first, as a node that the others cannot reach may never be ready
-	first, founded := !dir.established(), false
+	first, founded := !dir.established() && !dir.grown(), false
 	if first {
 		if c.Given.WantedVoters == nil {
 			c.Given.WantedVoters = new(uint32(1))
@@ -162,6 +169,7 @@ func (c *Start) bootstrap(ctx context.Context, s *cli.Session, dir *startDir, m 
 	if err := run.AwaitReady(ctx, m.Node); err != nil {
 		return err
 	}
+	dir.markMachine(c.log)
 	cluster := m.View().ClusterID()
 	err := dir.provideCredential(ctx, m.Node)
 	if err == nil {
@@ -210,6 +218,6 @@ To manage the cluster:
   %[4]s status --config %[5]s
 
 Keep %[6]s secret: it has the keyring and the CA's key.
-Back it up without n1/data: see docs/operating/backup.md.
+To back it up, see docs/operating/backup.md.
 `, a.Addr, a.ClusterID, env, cli.Invoked(), config, a.Dir)
 }

@@ -29,6 +29,33 @@ func (d *startDir) existingFolder() string {
 	return path
 }
 
+// unitMark returns the file which records that a cluster has run in the folder of singleUnit. It is outside that folder,
+// which systemd creates again, empty, after it was deleted or moved.
+func unitMark() string { return packaged(nodeConfig, foundedFile) }
+
+// markMachine writes unitMark, if the package has created the folder for it.
+func (d *startDir) markMachine(log *slog.Logger) {
+	if !isSingleUnitFolder(d.Dir) || !isFile(packaged(nodeConfig)) {
+		return
+	}
+	if err := writeMark(unitMark()); err != nil {
+		log.Warn("cannot record that this machine has a cluster: if its folder is lost, the next start founds another", "error", err)
+	}
+}
+
+func writeMark(path string) error {
+	if isFile(path) {
+		return nil
+	}
+	return plainfile.WriteNew(path, []byte("This file keeps \"keyquorum start\" from founding a second cluster here.\n"), 0o600)
+}
+
+// isFile differs from exists in a folder that this user cannot enter.
+func isFile(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
 // checkNotMoved refuses to begin anew where a cluster's files were moved away. The new cluster would look healthy,
 // but have another CA and keyring than the applications, the backups and the other nodes.
 func (d *startDir) checkNotMoved() error {
@@ -36,7 +63,13 @@ func (d *startDir) checkNotMoved() error {
 	if exists(d.in(startFile)) {
 		return nil
 	}
-	if moved := d.movedTo(); moved != "" {
+	moved := d.movedTo()
+	if (d.Dir == packaged(nodeData) || isSingleUnitFolder(d.Dir)) && moved == "" && isFile(unitMark()) {
+		return fmt.Errorf(`this machine had a cluster, but %[1]s has no %[2]s: stop the unit keyquorum-single, and mount or move `+
+			`the folder back. If it is lost, run "keyquorum restore BACKUP %[1]s" (docs/runbooks/restore-single-node.md). `+
+			`To begin anew, with other keys and no sessions, empty the folder and delete %[3]s`, d.Dir, startFile, unitMark())
+	}
+	if moved != "" {
 		return fmt.Errorf("%s has no cluster, but %s has the one that ran there, with its CA and keyring: stop the service, and move "+
 			"that folder back. %s. For a new cluster, name another folder, or move the old one further away", d.Dir, moved, lostData)
 	}
@@ -78,8 +111,8 @@ func (d *startDir) closeSecrets() (closed []string) {
 	return closed
 }
 
-// checkAddress warns if the advertised address is not this machine's, and reports whether it once was. That does not
-// stop the node: a router or a container can forward the address, or it can come back.
+// checkAddress warns if the advertised address is not this machine's, and reports whether it once was. If it never was,
+// it warns only once. The node goes on: a router or a container can forward the address, or it can come back.
 func (d *startDir) checkAddress(ctx context.Context, address string, log *slog.Logger) (lost bool) {
 	host, _, _ := net.SplitHostPort(address)
 	if isLoopbackHost(host) {
@@ -88,10 +121,14 @@ func (d *startDir) checkAddress(ctx context.Context, address string, log *slog.L
 	own, err := isOwnHost(ctx, host)
 	switch {
 	case err != nil:
-	case !own:
+	case !own && d.state.OwnHost == host:
+		log.Warn("this machine no longer has the node's address: restart with another --host", "host", host)
+		return true
+	case !own && d.state.ForwardedHost != host:
 		log.Warn("this machine does not have the node's address: unless it is forwarded here, restart with another --host", "host", host)
-		return d.state.OwnHost == host
-	case d.state.OwnHost != host:
+		d.state.ForwardedHost = host
+		err = d.save(d.state)
+	case own && d.state.OwnHost != host:
 		d.state.OwnHost = host
 		err = d.save(d.state)
 	}

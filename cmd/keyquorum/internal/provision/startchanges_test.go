@@ -99,3 +99,49 @@ func TestStartExplainsAClockThatWasWrong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { preparedDir(t, dir, port) }) // in the year 2000
 	testkit.Contains(t, must(t, 1, "start", dir).errors, "has expired", "correct the clock", "node-does-not-start.md")
 }
+
+func TestStartWarnsOnceOfEachForwardedAddress(t *testing.T) {
+	dir := t.TempDir()
+	var logged testkit.Log
+	for _, host := range []string{"192.0.2.77", "192.0.2.77", "192.0.2.78"} { // nothing is sent to them
+		preparedDir(t, dir, 0).checkAddress(t.Context(), host+":7400", slog.New(slog.NewTextHandler(&logged, nil)))
+	}
+	if got := strings.Count(logged.String(), "unless it is forwarded"); got != 2 {
+		t.Errorf("%d warnings, want 2:\n%s", got, &logged)
+	}
+}
+
+func TestTheUnitFoundsNoSecondCluster(t *testing.T) {
+	port := busyPort(t)
+	defer func(root string) { machineRoot = root }(machineRoot)
+	machineRoot = t.TempDir()
+	check(t, os.MkdirAll(packaged(nodeConfig), 0o700))
+	d := preparedDir(t, packaged(nodeData), port)
+	start := func() string { return must(t, 1, "start", d.Dir, "--port", strconv.Itoa(port)).errors }
+	if start(); exists(unitMark()) {
+		t.Fatal("a run that founded nothing left the mark")
+	}
+
+	d.state.Cluster = "c1" // as release 0.1.0 leaves it
+	check(t, d.save(d.state))
+	start()
+	check(t, os.RemoveAll(d.Dir))
+	testkit.Contains(t, start(), "this machine had a cluster", "keyquorum restore", "delete "+unitMark())
+	if exists(d.in(rootFolder)) {
+		t.Fatal("a new CA was created")
+	}
+	preparedDir(t, t.TempDir(), port) // other folders are free
+
+	check(t, os.Remove(unitMark()))
+	testkit.Contains(t, start(), "choose other ports")
+}
+
+func TestStartInAGrownFolder(t *testing.T) {
+	port := busyPort(t)
+	d := preparedDir(t, t.TempDir(), port, "a.test")
+	check(t, d.recordCluster("c1"))
+	must(t, 0, "setup", d.Dir, "--if-missing", "--node", "n1=a.test", "--node", "n2=b.test")
+	// It has no data, and gets as far as listening.
+	testkit.Contains(t, must(t, 1, "start", d.Dir, "--host", "127.0.0.1").errors, "--host 127.0.0.1: ignored", "choose other ports")
+	testkit.Contains(t, textAt(t, d.Dir, firstNode, serveSettings), `advertise: "a.test"`)
+}

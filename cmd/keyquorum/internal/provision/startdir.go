@@ -47,7 +47,9 @@ type startState struct {
 	AppListen string `json:"appListen,omitempty"`
 	// OwnHost is the last advertised host that was found among this machine's addresses.
 	OwnHost string `json:"ownHost,omitempty"`
-	// Pending is set while the other files are being changed to it.
+	// ForwardedHost is the last advertised host that was not among them, which has been reported.
+	ForwardedHost string `json:"forwardedHost,omitempty"`
+	// Pending is the address that the other files are being changed to. grow sets it for the node's next start.
 	Pending *startAddress `json:"pending,omitempty"`
 }
 
@@ -131,6 +133,14 @@ func (d *startDir) checkOwn() error {
 // established reports whether applications may have used the cluster. If so, start never founds one again.
 func (d *startDir) established() bool { return d.state.Cluster != "" || exists(d.in(appEnvFile)) }
 
+// grown reports whether the folder has other nodes. Its own then gets the data from them, and never founds a cluster.
+func (d *startDir) grown() bool { return len(d.existingNodes()) > 1 }
+
+// spansMachines reports whether a node of the folder runs on another machine.
+func (d *startDir) spansMachines() bool {
+	return slices.ContainsFunc(d.existingNodes(), func(n setupNode) bool { return n.name != firstNode && n.exposed() })
+}
+
 // prepare creates the node's files, or updates them for another folder, host or port.
 func (d *startDir) prepare(ctx context.Context, hosts []string, port int) (err error) {
 	d.state, err = readStartState(d.in(startFile))
@@ -186,10 +196,8 @@ func (d *startDir) save(state startState) error {
 }
 
 func (d *startDir) recordCluster(id string) error {
-	if path := d.in(foundedFile); !exists(path) {
-		if err := plainfile.WriteNew(path, []byte("This file keeps \"keyquorum start\" from founding a second cluster here.\n"), 0o600); err != nil {
-			return err
-		}
+	if err := writeMark(d.in(foundedFile)); err != nil {
+		return err
 	}
 	if d.state.Cluster == id {
 		return nil
@@ -224,16 +232,16 @@ func (d *startDir) removeLeftovers() (err error) {
 	return err
 }
 
-// checkIntact explains what to do if the node has lost its keyring or its data.
+// checkIntact explains what to do if the node has lost its keyring, or the cluster's only data.
 func (d *startDir) checkIntact(serve *run.Serve) error {
 	if own := d.in(firstNode, keyringFile); filepath.Clean(serve.Keyring) == own && !exists(own) {
 		return fmt.Errorf("the keyring %s is missing, and the data cannot be read without it: copy it from %s, "+
 			"another node or a backup. For a new cluster, name another folder", own, d.in(rootFolder, keyringFile))
 	}
-	if d.established() && !cli.HasNode(serve.DataDir) {
-		return fmt.Errorf(`the node's data is missing from %s: check that its disk is mounted. If it is lost, run `+
-			`"keyquorum serve --config %s" once: the node then rejoins the others, or waits for `+
-			`"keyquorum init --from BACKUP" (docs/runbooks/restore-single-node.md). For a new cluster, name another folder`,
+	if d.established() && !d.grown() && !cli.HasNode(serve.DataDir) {
+		return fmt.Errorf(`the node's data is missing from %s: check that its disk is mounted. If it is lost, restore it `+
+			`from a backup (docs/runbooks/restore-single-node.md). If the cluster has other nodes, run `+
+			`"keyquorum serve --config %s" once, which rejoins them. For a new cluster, name another folder`,
 			serve.DataDir, d.in(firstNode, serveSettings))
 	}
 	return nil
