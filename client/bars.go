@@ -23,8 +23,9 @@ type bar struct {
 	user string
 	// covers selects among the ids of the user's sessions.
 	covers func(session string) bool
-	// keyID, unless empty, limits the bar to the tokens of one key.
-	keyID string
+	// keyID, unless empty, limits the bar to the tokens of one key. successor is the key of a session that has replaced
+	// the barred one, and is not barred.
+	keyID, successor string
 	// through is when the call returned, by the cluster's time; zero until then. Later tokens are not barred.
 	through time.Time
 }
@@ -53,7 +54,8 @@ func (all *bars) cover(v *verdicts.Verdict) bool { return all.coverToken("", v) 
 func (all *bars) coverToken(token string, v *verdicts.Verdict) bool {
 	keyID := sync.OnceValue(func() string { return keyIDOf(token) })
 	return slices.ContainsFunc(all.byUser[v.User], func(b *bar) bool {
-		return b.covers(v.Session) && (b.through.IsZero() || !v.IssuedAt.After(b.through)) && (b.keyID == "" || b.keyID == keyID())
+		return b.covers(v.Session) && (b.through.IsZero() || !v.IssuedAt.After(b.through)) &&
+			(b.keyID == "" || b.keyID == keyID()) && (b.successor == "" || b.successor != keyID())
 	})
 }
 
@@ -106,6 +108,8 @@ func (all *bars) liftSettled(m *memory) {
 type ending struct {
 	client *Client
 	bars   []*bar
+	// successor is a token of the session that the call has begun in their place, if any.
+	successor string
 }
 
 // ending returns an ending without bars. The caller adds them before it asks the cluster, and then calls done.
@@ -181,7 +185,7 @@ func (e *ending) done(err error) error {
 	g.bars.mu.Lock()
 	defer g.bars.mu.Unlock()
 	for _, b := range e.bars {
-		b.through = g.basis.Load().clusterTime()
+		b.through, b.successor = g.basis.Load().clusterTime(), keyIDOf(e.successor)
 		if g.bars.add(b, g.tables()); err == nil {
 			g.bars.settled = append(g.bars.settled, b)
 		}

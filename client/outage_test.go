@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/keyquorum/keyquorum/client/internal/verdicts"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -162,4 +163,30 @@ func TestAnInterimVerdictNeedsATimeWithoutLeasesAndEnds(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Without a lease the list only grows, so a pass for each new token would take quadratic time.
+func TestWithoutALeaseTheCacherPausesBetweenPasses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory(new(rpcclient.Client), 8)
+		m.grace = newGrace(m, time.Minute)
+		m.respond(time.Second)
+		m.respond(0)
+		defer m.close()
+		g, now := m.grace, time.Now()
+		m.goroutines.Go(g.runCacher)
+		synctest.Wait()
+		for _, token := range []string{"first", "second"} {
+			g.keepInterim(g.interimTable(), token, verdicts.Audience{}, &verdicts.Verdict{IssuedAt: now, ExpiresAt: now.Add(time.Hour)}, "key")
+			g.uncached.add("", token)
+			synctest.Wait()
+		}
+		if len(g.uncached.wakeup) == 0 {
+			t.Error("each token has begun a pass")
+		}
+		if time.Sleep(2 * cachePause); len(g.uncached.wakeup) > 0 {
+			t.Error("no pass has followed the pause")
+		}
+	})
 }

@@ -145,17 +145,16 @@ func (p *poller) request() (wait time.Duration) {
 }
 
 // prepareLease caches the interim verdicts before a response's lease ends them. If that fails, the node may have just
-// failed or lost its leader, so it removes the lease from the response. It does that only once in a row if the node does
-// not answer: a busy one needs clients that use their caches.
+// failed or lost its leader, so it removes the lease from the response. A node whose log has moved on since is only slow
+// or busy, and needs clients that use their caches. And once half of the grace is gone, renewing it matters more.
 func (p *poller) prepareLease(res *v1.FollowResponse) {
 	if res.GetLease().AsDuration() <= 0 {
 		return
 	}
-	switch r, got := &p.current, p.grace.handOver(); {
-	case got != allDone && r.declined.IsZero(), got == someLeft && time.Since(r.declined) < maxBehind:
-		r.declined, res.Lease = cmp.Or(r.declined, time.Now()), durationpb.New(0)
-	default:
-		r.declined = time.Time{}
+	r, g := &p.current, p.grace
+	stuck := r.declinedAt == 0 || r.declinedAt == res.GetThrough()
+	if r.declinedAt = 0; !g.handOver() && stuck && g.left(g.basis.Load()) > g.length/2 {
+		r.declinedAt, res.Lease = res.GetThrough(), durationpb.New(0)
 	}
 }
 

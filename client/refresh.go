@@ -52,7 +52,7 @@ func (c *Client) login(ctx context.Context, req *v1.LoginRequest) (*Token, error
 	}
 	interim := c.memory.grace.interimTable()
 	res, err := c.nodes.Login(ctx, req)
-	if replacing.done(err) != nil {
+	if replacing.successor = res.GetToken(); replacing.done(err) != nil {
 		return &Token{}, wrapError("Issue", err)
 	}
 	c.coverIssued(interim, res)

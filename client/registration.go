@@ -35,8 +35,8 @@ type registration struct {
 	// cacheKnown is set once the cache has only verdicts that were requested with id.
 	cacheKnown bool
 	leases     int // how many the node has granted
-	// declined is since when the client has taken none of them; zero if it has taken the last.
-	declined time.Time
+	// declinedAt is the log position of the last of them, if the client did not take it; otherwise 0.
+	declinedAt uint64
 }
 
 func newRegistration() registration {

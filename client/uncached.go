@@ -24,8 +24,8 @@ const (
 	// maxBehind is for how long a node can give no verdict on a new token, and still be fresh.
 	maxBehind = 2 * maxFollow
 	// Before it takes a lease, the client tries for maxHandover to cache its interim verdicts, every handoverPause.
-	// Logouts can wait for it meanwhile, so this is well below the second after which it would count as late.
-	maxHandover, handoverPause = 500 * time.Millisecond, 50 * time.Millisecond
+	// A logout can wait for two such attempts, which must end before the second after which the client counts as late.
+	maxHandover, handoverPause = 400 * time.Millisecond, 50 * time.Millisecond
 )
 
 // uncached has tokens that are valid, but that the followed node does not know of. They are verified into the cache in
@@ -43,16 +43,6 @@ type attempts struct {
 	first    time.Time
 	verdicts int
 }
-
-// progress says how far an attempt to cache tokens has come.
-type progress int
-
-const (
-	noAnswer progress = iota
-	// someLeft usually means that the node is behind.
-	someLeft
-	allDone
-)
 
 // cacheSoon has a token verified into the cache, if the client has grace.
 func (c *Client) cacheSoon(token string) {
@@ -157,38 +147,39 @@ func (g *grace) cacheAll() bool {
 	switch {
 	case interim == nil && l != nil:
 		defer time.AfterFunc(l.length-since(l.asked, time.Now()), cancel).Stop()
-		return g.verifyAll(ctx, g.uncached.list(), nil) == allDone
+		return g.verifyAll(ctx, g.uncached.list(), nil)
 	case interim == nil || g.inOutage() || g.left(g.basis.Load()) == 0:
 		return true
 	}
-	return g.verifyAll(ctx, g.uncached.list().without(interim, true), interim) == allDone
+	defer sleep(m.life, cachePause) // the tokens stay listed until the next lease, so each new one must not begin a pass
+	return g.verifyAll(ctx, g.uncached.list().without(interim, true), interim)
 }
 
-// handOver has the followed node verify the tokens with interim verdicts, which its lease is about to end.
-func (g *grace) handOver() progress {
+// handOver has the followed node verify the tokens with interim verdicts, which its lease is about to end. It returns
+// false if some are left.
+func (g *grace) handOver() bool {
 	interim := g.interimTable()
 	if interim == nil {
-		return allDone
+		return true
 	}
 	ctx, cancel := context.WithCancel(g.memory.life)
 	defer cancel()
 	defer time.AfterFunc(maxHandover, cancel).Stop()
-	all, best := g.uncached.list(), noAnswer
-	lacking := func() bool { return len(all.without(interim, false).without(g.memory.cache, true)) > 0 }
-	for best != allDone && lacking() {
-		if ctx.Err() != nil {
-			return best
+	all := g.uncached.list()
+	for pause := time.Duration(0); len(all.without(interim, false).without(g.memory.cache, true)) > 0; pause = handoverPause {
+		if sleep(ctx, pause); ctx.Err() != nil {
+			return false
 		}
-		if best = max(best, g.verifyAll(ctx, all, nil)); best != allDone && lacking() {
-			sleep(ctx, handoverPause)
+		if g.verifyAll(ctx, all, nil) {
+			break
 		}
 	}
-	return allDone
+	return true
 }
 
-// verifyAll verifies tokens at the followed node, or for an interim table at any.
-func (g *grace) verifyAll(ctx context.Context, all backlog, interim *verdicts.Table) progress {
-	verify, result := g.memory.nodes.VerifyAtFollowed, allDone
+// verifyAll verifies tokens at the followed node, or for an interim table at any. It returns false if some need another try.
+func (g *grace) verifyAll(ctx context.Context, all backlog, interim *verdicts.Table) bool {
+	verify, complete := g.memory.nodes.VerifyAtFollowed, true
 	if interim != nil {
 		verify = g.memory.nodes.VerifyBatch
 	}
@@ -201,14 +192,12 @@ func (g *grace) verifyAll(ctx context.Context, all backlog, interim *verdicts.Ta
 			req := &v1.VerifyBatchRequest{Tokens: tokens[:n], Audience: audience, OmitClaims: true, CallerId: g.memory.callerID()}
 			res, err := verify(ctx, req)
 			if ctx.Err() != nil || errors.Is(err, rpcclient.ErrUnavailable) || errors.Is(err, rpcclient.ErrDeadlineExceeded) {
-				return noAnswer
+				return false
 			}
-			if tokens = tokens[n:]; !g.storeAll(req, res.GetResults(), interim) {
-				result = someLeft
-			}
+			tokens, complete = tokens[n:], g.storeAll(req, res.GetResults(), interim) && complete
 		}
 	}
-	return result
+	return complete
 }
 
 // storeAll stores the verdicts of a batch. It returns false if a token needs another try.

@@ -38,6 +38,11 @@ var arrivals = map[string]func(f *front, other *service, user string) func() (*c
 	"login": func(f *front, _ *service, user string) func() (*client.Token, error) {
 		return func() (*client.Token, error) { return f.Issue(f.t.Context(), user, nil, client.WithRefresh(0, 0)) }
 	},
+	"login with a session id": func(f *front, _ *service, user string) func() (*client.Token, error) {
+		return func() (*client.Token, error) {
+			return f.Issue(f.t.Context(), user, nil, client.InSession("phone"), client.WithRefresh(0, 0))
+		}
+	},
 	"refresh": func(f *front, other *service, user string) func() (*client.Token, error) {
 		token, err := other.Issue(f.t.Context(), user, nil, client.WithRefresh(0, 0))
 		succeed(f.t, err)

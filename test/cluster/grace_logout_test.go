@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -152,5 +153,49 @@ func TestGraceEndsForAnUnseenTokenOfTheUnnamedSessionWhoseLogoutFails(t *testing
 		f.cutOff()
 		f.expect(unavailable, "in an outage", ada)
 		f.expect(marked, "the user whom a forged token has named", bob)
+	})
+}
+
+// Only a refresh that the cluster commits after the logout has failed shows that the session goes on.
+func TestGraceReturnsAfterAFailedLogoutOnlyWithALaterRefresh(t *testing.T) {
+	inFront(t, func(t *testing.T, f *front) {
+		ada := f.login("ada", "phone")
+		refreshToken := ada.RevealRefresh()
+		refresh := func() *client.Token {
+			token, err := f.Refresh(t.Context(), refreshToken)
+			succeed(t, err)
+			refreshToken = cmp.Or(token.RevealRefresh(), refreshToken)
+			return token
+		}
+		f.intercept("/Revoke", http.StatusServiceUnavailable, cutOffError)
+		failed := make(chan error, 1)
+		go func() { failed <- f.RevokeUser(t.Context(), "ada") }()
+		time.Sleep(1500 * time.Millisecond)
+		during := refresh()
+		if len(failed) > 0 || !errors.Is(<-failed, client.ErrUnavailable) {
+			t.Fatal("the logout has not failed, or did so before the refresh")
+		}
+		time.Sleep(5 * time.Second) // the front overestimates the cluster's time
+		after := refresh()
+		time.Sleep(time.Second)
+		f.cutOff()
+		f.expect(unavailable, "from before the logout", ada)
+		f.expect(unavailable, "refreshed during the logout", during)
+		f.expect(marked, "refreshed after the logout", after)
+	})
+}
+
+func TestGracePassesToASessionThatReplacesAnotherWithoutALease(t *testing.T) {
+	inFront(t, func(t *testing.T, f *front) {
+		cached := f.login("ada", "phone")
+		f.loseLease()
+		interim := f.login("ada", "phone")
+		time.Sleep(5 * time.Second) // for a few seconds, that login bars other new tokens of its session id
+		latest := f.login("ada", "phone")
+		f.tamper.Store(nil)
+		f.cutOff()
+		f.expect(unavailable, "the first session", cached)
+		f.expect(unavailable, "the second session", interim)
+		f.expect(marked, "the last session", latest)
 	})
 }
