@@ -142,9 +142,7 @@ func (d *Dir) createIdentity() error {
 		return fmt.Errorf("it cannot be read: %w", err)
 	}
 	for _, e := range entries {
-		switch e.Name() {
-		case lockFile, identityFile + tmpSuffix, "lost+found":
-		default:
+		if isContent(e.Name()) {
 			return fmt.Errorf("it is %w: %s is missing, although %s exists: put %[2]s back, or, if this is a former member, "+
 				"empty the directory and let it join as a new member; if it is not Keyquorum's, name another directory",
 				ErrDamaged, identityFile, e.Name())

@@ -65,6 +65,16 @@ func Write(path string, write func(io.Writer) error) error {
 	return p.replace(0o600, p.heir(), write)
 }
 
+// Remove deletes a file. It is os.Remove, except that root follows no link out of a service's folder.
+func Remove(path string) error {
+	p, err := locate(path)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	return p.Remove(p.name)
+}
+
 func content(path string, b []byte) func(io.Writer) error {
 	return func(w io.Writer) error {
 		_, err := w.Write(b)

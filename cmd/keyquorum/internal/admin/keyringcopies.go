@@ -23,6 +23,9 @@ type KeyringCopies struct {
 // WereCurrent reports whether there was nothing to do.
 func (c KeyringCopies) WereCurrent() bool { return len(c.updated) == 0 && !c.failed }
 
+// Succeeded reports whether all copies are current now.
+func (c KeyringCopies) Succeeded() bool { return !c.failed }
+
 // Print lists the copies that were replaced.
 func (c KeyringCopies) Print(out *cli.Printer) {
 	for _, path := range c.updated {

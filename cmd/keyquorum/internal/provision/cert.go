@@ -27,7 +27,9 @@ type Cert struct {
 	Role     []string      `percall:"" oneof:"verifier,issuer,refresher,revoker,viewer,operator,auditor" placeholder:"ROLE" help:"For a client: its roles, out of verifier, issuer, refresher, revoker, viewer, operator, auditor."`
 	Renew    bool          `percall:"" help:"Replace the existing certificate with one for the same hosts or roles, and keep its key. Without --out, it is the one in the folder that setup made for NAME, or else the one in the CA's folder."`
 	Out      string        `percall:"" placeholder:"DIR" help:"The folder to write to. Default: the CA's. With --renew: the folder that has NAME.crt or tls.crt, such as /etc/keyquorum."`
+	Push     bool          `percall:"" help:"With --renew: deliver the certificate to its node, as \"keyquorum push\" does."`
 	ValidFor time.Duration `percall:"" default:"8760h" help:"How long the certificate is valid. It cannot outlast the CA."`
+	Remote
 
 	cli.Format
 }
@@ -41,6 +43,9 @@ func (c *Cert) Check() (faults []string) {
 	} else if !c.Renew && (len(c.Host) == 0) == (len(c.Role) == 0) {
 		faults = append(faults, "give --host for a node's certificate, or --role for a client's, or --renew for an existing one")
 	}
+	if c.Push && (!c.Renew || c.Out != "") {
+		faults = append(faults, "--push: needs --renew, and cannot be used together with --out")
+	}
 	for _, host := range c.Host {
 		if err := certs.CheckHost(host); err != nil {
 			faults = append(faults, "--host: "+err.Error())
@@ -52,10 +57,13 @@ func (c *Cert) Check() (faults []string) {
 	return faults
 }
 
-func (c *Cert) Run(_ context.Context, s *cli.Session) error {
+func (c *Cert) Run(ctx context.Context, s *cli.Session) error {
 	ca, err := certs.OpenCA(c.CA, nil)
 	if err != nil {
 		return err
+	}
+	if c.Push && !c.isOfNode() {
+		return fmt.Errorf("--push: %s has no node %q: leave out --push, and copy a client's certificate yourself", c.cluster(), c.Name)
 	}
 	write, explain := c.create, c.explainNew
 	if c.Renew {
@@ -69,7 +77,22 @@ func (c *Cert) Run(_ context.Context, s *cli.Session) error {
 		c.Name, c.Role, c.Host, filepath.Join(c.CA, certs.CACertFile), base + ".crt", base + ".key",
 		fmt.Sprintf("%040x", cert.SerialNumber), cli.Time(cert.NotBefore), cli.Time(cert.NotAfter),
 	}
-	return s.Answer(answer, nil, func(out *cli.Printer) { explain(out, answer) })
+	if err := s.Answer(answer, nil, func(out *cli.Printer) { explain(out, answer) }); err != nil || !c.Push {
+		return err
+	}
+	results, err := (&Push{Dir: c.cluster(), Names: []string{c.Name}, Remote: c.Remote}).deliver(ctx, s)
+	if s.JSON {
+		return cmp.Or(cli.List(s, results, nil, nil), err)
+	}
+	return err
+}
+
+// cluster returns the folder that has the CA's.
+func (c *Cert) cluster() string { return filepath.Join(c.CA, "..") }
+
+// isOfNode reports whether the cluster's folder has a node with the certificate's name.
+func (c *Cert) isOfNode() bool {
+	return exists(filepath.Join(c.cluster(), url.PathEscape(c.Name), serveSettings))
 }
 
 // create writes a new certificate and its key. base is the path of both files, without the extension.
@@ -148,5 +171,11 @@ func (c *Cert) explainRenewed(out *cli.Printer, a certAnswer) {
 	out.Printf("Renewed the certificate of %s in %s. Its key stays the same.\n\n", c.Name, a.Certificate)
 	out.Fields(a.fields())
 	out.Printf("\n")
-	out.Paragraph("If %s runs with a copy of this file, replace that copy. Nodes and gateways load it without a restart.", c.Name)
+	switch {
+	case c.Push:
+	case c.Out == "" && c.isOfNode():
+		out.Printf("Deliver it to the node, which loads it without a restart:\n  %s push %s %s\n", cli.Invoked(), c.cluster(), c.Name)
+	default:
+		out.Paragraph("If %s runs with a copy of this file, replace that copy. Nodes and gateways load it without a restart.", c.Name)
+	}
 }

@@ -129,7 +129,7 @@ func (c *Setup) grow(nodes []setupNode) (updated []string, err error) {
 	if updated, err = c.updateAddresses(); err != nil {
 		return nil, err
 	}
-	return updated, os.Remove(c.in(growingFile))
+	return updated, plainfile.Remove(c.in(growingFile))
 }
 
 // find returns the paths in the folder that match a pattern.
@@ -270,7 +270,7 @@ func (c *Setup) unlessKept(err error) error {
 func (c *Setup) removeLoneKey(dir, key, cert, next string) error {
 	has := func(name string) bool { return exists(filepath.Join(dir, name)) }
 	if c.IfMissing && has(key) && !has(cert) && !has(next) {
-		return os.Remove(filepath.Join(dir, key))
+		return plainfile.Remove(filepath.Join(dir, key))
 	}
 	return nil
 }

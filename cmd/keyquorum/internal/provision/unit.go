@@ -7,6 +7,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/keyquorum/keyquorum/internal/datadir"
+	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
 // The package's systemd units.
@@ -50,4 +53,47 @@ func reloadUnit(ctx context.Context, unit string) (running bool, err error) {
 		return false, nil
 	}
 	return true, systemctl(ctx, "reload", unit)
+}
+
+// isRoot reports whether this process can control units. Tests replace it.
+var isRoot = func() bool { return os.Geteuid() == 0 }
+
+// steps lists what was done on a machine, and what is left to do there.
+type steps []string
+
+func (s *steps) add(format string, args ...any) { *s = append(*s, fmt.Sprintf(format, args...)) }
+
+func (s steps) String() string { return strings.Join(s, "; ") }
+
+// reloadOrStart reloads a unit that runs. With start, it also enables and starts the unit.
+func (s *steps) reloadOrStart(ctx context.Context, unit string, start bool) error {
+	running, err := reloadUnit(ctx, unit)
+	if err == nil && start {
+		err = startUnit(ctx, unit)
+	}
+	switch {
+	case err != nil:
+	case running:
+		s.add("reloaded %s", unit)
+	case start:
+		s.add("started %s", unit)
+	default:
+		s.add("the service %s does not run", unit)
+	}
+	return err
+}
+
+// empty moves a node's data aside. The owner of the folder with its settings can name any directory there, so the data
+// must belong to the same user.
+func (s *steps) empty(data, settingsFolder string) error {
+	info, err := os.Stat(settingsFolder)
+	if err != nil {
+		return err
+	}
+	owner, _ := plainfile.Owner(info)
+	aside, err := datadir.SetAside(data, owner)
+	if aside != "" {
+		s.add("moved its data to %s", aside)
+	}
+	return err
 }
