@@ -161,9 +161,9 @@ func earlier(a, b time.Time) time.Time {
 func (c *Client) route(op operation, deadline time.Time) route {
 	switch {
 	case op.kind == founding:
-		return &ordered{nodes: c.seeds[:1], op: op, deadline: deadline}
+		return &ordered{nodes: (*c.seeds.Load())[:1], op: op, deadline: deadline}
 	case c.inOrder:
-		return &ordered{nodes: c.seeds, op: op, deadline: deadline}
+		return &ordered{nodes: *c.seeds.Load(), op: op, deadline: deadline}
 	}
 	c.budget.request()
 	return &balanced{c: c, op: op, deadline: deadline}

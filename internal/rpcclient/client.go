@@ -33,7 +33,7 @@ import (
 type Client struct {
 	config
 	// seeds are the nodes at the given addresses, in that order.
-	seeds   []*node
+	seeds   atomic.Pointer[[]*node]
 	options []connect.ClientOption
 	http    *http.Client
 	// closeIdle closes the idle connections.
@@ -43,6 +43,8 @@ type Client struct {
 
 	start  sync.Once
 	roster atomic.Pointer[roster]
+	// rostering is held to change seeds or roster.
+	rostering sync.Mutex
 	// leader is the leader at the last look-up; nil if unknown.
 	leader atomic.Pointer[node]
 	// followed is the node that answered the last Follow; nil if there is none. Verifications prefer it: only its verdicts can be kept.
@@ -100,10 +102,12 @@ func New(addrs []string, opts ...Option) (*Client, error) {
 		connect.WithInterceptors(cfg.interceptors...),
 		connect.WithReadMaxBytes(maxAnswerBytes),
 	}
+	var seeds []*node
 	for _, a := range addresses {
-		c.seeds = append(c.seeds, c.newNode(a))
+		seeds = append(seeds, c.newNode(a))
 	}
-	c.roster.Store(newRoster(c.seeds))
+	c.seeds.Store(&seeds)
+	c.roster.Store(newRoster(seeds))
 	c.lookup.Store(new(make(chan struct{})))
 	c.budget.init(cfg.retryRatio, cfg.retriesPerSecond)
 	c.life, c.end = context.WithCancel(context.Background()) //nolint:forbidigo // it outlives every call

@@ -107,7 +107,7 @@ func (c *Client) lookUp(ctx context.Context) bool {
 func (c *Client) requestLeader(ctx context.Context, m *membership, tried []*node) (leader *node) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	others := slices.DeleteFunc(slices.Clone(c.roster.Load().all), func(n *node) bool { return slices.Contains(tried, n) })
+	others := without(c.roster.Load().all, tried)
 	others = others[:min(len(others), maxAsked)]
 	answers := make(chan *membership)
 	for _, n := range others {
@@ -133,7 +133,8 @@ func (c *Client) requestLeader(ctx context.Context, m *membership, tried []*node
 func (c *Client) nextForLookup(tried []*node) *node {
 	if len(tried) == 0 {
 		c.lookups++
-		if seed := c.seeds[c.lookups/2%len(c.seeds)]; c.lookups%2 == 1 && !seed.silent(time.Now()) && seed.begin(time.Now()) {
+		seeds := *c.seeds.Load()
+		if seed := seeds[c.lookups/2%len(seeds)]; c.lookups%2 == 1 && !seed.silent(time.Now()) && seed.begin(time.Now()) {
 			return seed
 		}
 	}
@@ -193,11 +194,7 @@ func (c *Client) membership(from *node, res *v1.MembersResponse) *membership {
 	if res.GetClusterId() == "" && c.clusterID.Load() != nil {
 		return nil
 	}
-	r := c.roster.Load()
-	known := map[string]*node{}
-	for _, n := range slices.Concat(c.seeds, r.all, r.unreached) {
-		known[n.address] = n
-	}
+	r, known := c.roster.Load(), c.knownNodes()
 	scheme, _, _ := strings.Cut(from.address, "://")
 	m := &membership{clusterID: res.GetClusterId()}
 	for _, member := range res.GetMembers() {
@@ -238,8 +235,11 @@ func (c *Client) membership(from *node, res *v1.MembersResponse) *membership {
 // use makes the members the nodes to ask, and after them the given addresses. A member that is not one of those is first asked once it has
 // answered a request for the members.
 func (c *Client) use(m *membership) {
-	unreached := func(n *node) bool { return !slices.Contains(c.seeds, n) && !n.reached() }
-	others := slices.DeleteFunc(slices.Clone(c.seeds), func(n *node) bool { return slices.Contains(m.addresses, n.address) })
+	c.rostering.Lock()
+	defer c.rostering.Unlock()
+	seeds := *c.seeds.Load()
+	unreached := func(n *node) bool { return !slices.Contains(seeds, n) && !n.reached() }
+	others := slices.DeleteFunc(slices.Clone(seeds), func(n *node) bool { return slices.Contains(m.addresses, n.address) })
 	if m.clusterID != "" {
 		c.clusterID.CompareAndSwap(nil, &m.clusterID)
 	}
