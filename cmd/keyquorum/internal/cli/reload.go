@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -44,20 +45,56 @@ func (s *Session) KeepReloading(ctx context.Context, log *slog.Logger, reload fu
 	}
 }
 
-// changed returns the keys of the settings file whose values are not those with which the command was started.
-func (s *settings) changed() (keys []string, err error) {
-	if s.path == "" {
-		return nil, nil
+// ReloadAddresses passes the value of addr in the settings file to use, and adds the outcome to results. It does nothing
+// if there is no such file, or if a flag or a variable overrides it.
+func (s *Session) ReloadAddresses(results Reloaded, use func(addresses []string) error) {
+	_, isTyped := s.settings.typed[addrFlag]
+	if _, isSet := s.settings.variable(addrFlag); isTyped || isSet || s.settings.path == "" {
+		return
 	}
-	now := settings{names: s.names, file: map[string]given{}}
+	s.settings.reloadsAddr = true
+	now, err := s.settings.reread()
+	if err != nil {
+		results[addrFlag] = err
+		return
+	}
+	v, inFile := now.key(addrFlag)
+	if !inFile {
+		if _, was := s.settings.key(addrFlag); was { // the file may be half written
+			results[addrFlag] = fmt.Errorf("%s has no addr any more: name the nodes there", s.settings.path)
+		}
+		return
+	}
+	addresses := itemSeparator.Split(strings.TrimSpace(strings.Join(v.texts, ",")), -1)
+	if err = use(addresses); err != nil {
+		err = fmt.Errorf("%s: %w", v.where, err)
+	}
+	results[addrFlag] = err
+}
+
+// reread returns the settings with the file as it is now.
+func (s *settings) reread() (*settings, error) {
+	now := &settings{names: s.names, file: map[string]given{}}
 	if err := now.readFile(s.path); err != nil {
 		return nil, err
 	}
 	if len(now.faults) > 0 {
 		return nil, errors.New(strings.Join(now.faults, "; "))
 	}
+	return now, nil
+}
+
+// changed returns the keys of the settings file whose values are not those with which the command was started.
+func (s *settings) changed() (keys []string, err error) {
+	if s.path == "" {
+		return nil, nil
+	}
+	now, err := s.reread()
+	if err != nil {
+		return nil, err
+	}
 	for _, key := range slices.Sorted(maps.Keys(s.names)) {
-		if !slices.Equal(s.file[key].texts, now.file[key].texts) {
+		if !slices.Equal(s.file[key].texts, now.file[key].texts) && (key != addrFlag || !s.reloadsAddr) {
 			keys = append(keys, key)
 		}
 	}

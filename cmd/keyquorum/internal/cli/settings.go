@@ -14,6 +14,7 @@ import (
 const (
 	envPrefix  = "KEYQUORUM_"
 	configFlag = "config"
+	addrFlag   = "addr"
 )
 
 // settings sets the flags from the command line, the environment or the settings file, in this order. It is kong's mapper for all types.
@@ -28,6 +29,8 @@ type settings struct {
 	typed map[string]string
 	// traced is set once the command line has been read. Later values are defaults or settings.
 	traced bool
+	// reloadsAddr is set if a change of addr in the file needs no restart.
+	reloadsAddr bool
 
 	faults, warnings []string
 }

@@ -105,7 +105,7 @@ func (s *scene) connect() {
 	none, err := rules.Parse()
 	s.must(err)
 	g, err := gateway.New(gateway.Config{
-		Client: cfg, Nodes: s.api, Rules: none, MaxWatches: 1, Log: slog.New(slog.DiscardHandler),
+		Client: cfg, Rules: none, MaxWatches: 1, Log: slog.New(slog.DiscardHandler),
 	})
 	s.must(err)
 	s.Cleanup(func() { g.Drain(); g.Close() })

@@ -3,6 +3,7 @@ package gateway
 import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
 
 // clients makes the client for each realm. All share one set of connections, one lease and one cache, so nothing is kept
@@ -20,6 +21,9 @@ func (c *clients) open(cfg client.Config) (realm rules.Realm, err error) {
 	}
 	return c.realm, err
 }
+
+// nodes returns the connections of the shared client.
+func (c *clients) nodes() *rpcclient.Client { return rpcclient.Of(c.shared) }
 
 // get returns the client for a realm. It fails only if the realm has an invalid name.
 func (c *clients) get(realm rules.Realm) (*client.Client, error) {

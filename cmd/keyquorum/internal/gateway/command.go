@@ -19,6 +19,7 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/gcpolicy"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
 
 // Command verifies tokens for proxies and frameworks.
@@ -86,6 +87,9 @@ func (c *Command) Check() []string {
 			faults = append(faults, "--app-secret-file: "+err.Error())
 		}
 	}
+	if err := c.checkAddresses(c.Addr); err != nil {
+		faults = append(faults, "--addr: "+err.Error())
+	}
 	faults = append(faults, c.checkRefresh()...)
 	if c.Grace > 0 && c.MaxCached != nil && *c.MaxCached <= 0 {
 		faults = append(faults, "--grace: needs the cache: remove it, or --max-cached 0")
@@ -94,6 +98,16 @@ func (c *Command) Check() []string {
 		faults = append(faults, "--max-watches: must be at least 1")
 	}
 	return faults
+}
+
+// checkAddresses refuses plain HTTP to another machine, unless the address asks for it.
+func (c *Command) checkAddresses(addresses []string) error {
+	for _, address := range addresses {
+		if c.TLSCA == "" && !strings.Contains(address, "://") && rpcclient.IsReadable(address) {
+			return fmt.Errorf("%s is on another machine: set --tls-ca to use TLS, or write http:// if nobody can read or change the traffic", address)
+		}
+	}
+	return nil
 }
 
 // checkRefresh checks the flags about refresh tokens.
@@ -184,7 +198,7 @@ func (c *Command) Run(ctx context.Context, s *cli.Session) error {
 	cfg.Region, cfg.Audience, cfg.CookieName = c.Region, c.Audience, c.CookieName
 	cfg.CookieDomain, cfg.CookiePath, cfg.CookieSameSite = c.CookieDomain, c.CookiePath, sameSiteModes[c.CookieSameSite]
 	g, err := New(Config{
-		Client: cfg, Nodes: c.Client, Rules: c.set, Origins: c.origins, Timeout: c.Timeout, Log: log,
+		Client: cfg, Rules: c.set, Origins: c.origins, Timeout: c.Timeout, Log: log,
 		URLFrom: URLSource(c.URLFrom), MethodFrom: MethodSource(c.MethodFrom),
 		Secret: c.secret, AppSecret: c.appSecret, OAuthIssuer: c.OAuthIssuer, AnyHost: c.ListenBeyondLoopback,
 		Refresh: c.Refresh, PublicRefresh: c.PublicRefresh, MaxWatches: most.watches,

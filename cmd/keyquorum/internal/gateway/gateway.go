@@ -16,16 +16,12 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
-	"github.com/keyquorum/keyquorum/internal/certs"
-	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
 
 // Config configures a Gateway.
 type Config struct {
-	// Client is for verifications. Its Audience and CookieName are for pages whose rules have none.
+	// Client is for all calls to the cluster. Its Audience and CookieName are for pages whose rules have none.
 	Client client.Config
-	// Nodes revokes tokens. The caller closes it. ServeApp does not need it.
-	Nodes *rpcclient.Client
 	// Rules apply until Reload. If the set is empty, every valid token for the audience is enough.
 	Rules *rules.Set
 	// URLFrom and MethodFrom say where the proxy describes the client's request. Some rules require them.
@@ -56,13 +52,6 @@ type Config struct {
 
 func (c *Config) hasApp() bool { return len(c.AppSecret) > 0 }
 
-func (c *Config) certificates() *certs.Source {
-	if c.Nodes == nil {
-		return nil
-	}
-	return c.Nodes.Certificates()
-}
-
 // Gateway is the handler. It is safe for concurrent use.
 type Gateway struct {
 	cfg Config
@@ -89,7 +78,7 @@ func New(cfg Config) (*Gateway, error) {
 	if g.realm, err = g.clients.open(cfg.Client); err != nil {
 		return nil, err
 	}
-	g.metrics = newMetrics(g.clients.shared, g.watches, cfg.certificates())
+	g.metrics = newMetrics(g.clients.shared, g.watches, g.clients.nodes().Certificates())
 	if err := g.use(cfg.Rules); err != nil {
 		g.Close()
 		return nil, err

@@ -53,7 +53,7 @@ func start(t testing.TB, text string, changes ...func(*gateway.Config)) *rig {
 	r.nodes = connect(t, r.cluster.Addrs()...)
 	cfg := gateway.Config{
 		Client: client.Config{Addrs: r.cluster.Addrs(), Audience: "shop", CookieName: "session"},
-		Nodes:  r.nodes, Rules: parse(t, text), Secret: []byte(secret), Log: slog.New(slog.NewTextHandler(&r.log, nil)),
+		Rules:  parse(t, text), Secret: []byte(secret), Log: slog.New(slog.NewTextHandler(&r.log, nil)),
 		MaxWatches: 10,
 	}
 	for _, change := range changes {

@@ -12,20 +12,16 @@ import (
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/certs/certstest"
 	"github.com/keyquorum/keyquorum/internal/identity"
-	"github.com/keyquorum/keyquorum/internal/rpcclient"
 )
 
 func TestACertificateCountsAsExpiringUntilItIsRenewed(t *testing.T) {
 	t.Parallel()
 	ca := certstest.New(t)
 	own := ca.Client(t, "gateway", identity.Verifier)
-	nodes, err := rpcclient.New([]string{"127.0.0.1:1"}, // it never connects
-		rpcclient.WithTLS(own))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(nodes.Close)
-	r := start(t, "", func(cfg *gateway.Config) { cfg.Nodes = nodes })
+	r := start(t, "", func(cfg *gateway.Config) {
+		cfg.Client.Addrs = []string{"127.0.0.1:1"} // it never connects
+		cfg.Client.CAFile, cfg.Client.CertFile, cfg.Client.KeyFile = own.CA, own.Certificate, own.Key
+	})
 	for _, c := range []struct {
 		files certs.Files
 		want  string

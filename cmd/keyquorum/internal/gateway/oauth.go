@@ -235,7 +235,7 @@ func (g *Gateway) revokeToken(ctx context.Context, shown string) (*v1.RevokeResp
 	if g.cfg.hasGrace() {
 		return &v1.RevokeResponse{}, g.clients.shared.RevokeToken(ctx, shown)
 	}
-	return g.cfg.Nodes.RevokeUnproven(ctx, &v1.RevokeRequest{Token: &shown})
+	return g.clients.nodes().RevokeUnproven(ctx, &v1.RevokeRequest{Token: &shown})
 }
 
 // describe serves the metadata of RFC 8414, which requires a token endpoint and a response type even without grants.

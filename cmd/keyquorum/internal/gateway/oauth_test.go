@@ -75,7 +75,7 @@ func behind(t *testing.T, handler http.Handler) func(*gateway.Config) {
 	node.Config.Protocols.SetUnencryptedHTTP2(true)
 	node.Start()
 	t.Cleanup(node.Close)
-	return func(c *gateway.Config) { c.Nodes, c.Client.Addrs = connect(t, node.URL), []string{node.URL} }
+	return func(c *gateway.Config) { c.Client.Addrs = []string{node.URL} }
 }
 
 func TestErrorsThatLastAreNotRetryable(t *testing.T) {

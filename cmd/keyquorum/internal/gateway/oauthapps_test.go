@@ -23,7 +23,7 @@ func retryable(c *gateway.Config) { c.RetryableTokenErrors = true }
 // sibling returns another gateway for the same cluster.
 func (r *rig) sibling(changes ...func(*gateway.Config)) *rig {
 	r.Helper()
-	same := func(c *gateway.Config) { c.Nodes, c.Client.Addrs = r.nodes, r.cluster.Addrs() }
+	same := func(c *gateway.Config) { c.Client.Addrs = r.cluster.Addrs() }
 	return start(r.TB, "", append(changes, same)...)
 }
 

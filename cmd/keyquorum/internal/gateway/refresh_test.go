@@ -183,7 +183,7 @@ func TestALegacyTokenIsNotReportedAsRevoked(t *testing.T) {
 	r := start(t, "")
 	r.contains(r.post("/revoke", legacy), "200 ")
 	adopting := clienttest.NewWith(t, clienttest.Settings{AdoptUntil: time.Now().Add(time.Hour)})
-	r = start(t, "", func(c *gateway.Config) { c.Nodes = connect(t, adopting.Addrs()...) })
+	r = start(t, "", func(c *gateway.Config) { c.Client.Addrs = adopting.Addrs() })
 	r.contains(r.post("/revoke", legacy), "400 ", "unsupported_token_type", "by name")
 	for _, invalid := range []string{"opaque", legacy + "%ff", legacy + strings.Repeat("A", 60<<10)} {
 		r.contains(r.post("/revoke", invalid), "200 ")

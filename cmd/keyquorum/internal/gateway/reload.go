@@ -2,10 +2,11 @@ package gateway
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
@@ -39,11 +40,27 @@ func (c *Command) keepCurrent(ctx context.Context, s *cli.Session, g *Gateway) {
 				g.useAppSecret(c.appSecret)
 			}
 		}
-		if c.HasCredentialFiles() { // both clients read the same files
-			results["credentials"] = cmp.Or(g.clients.shared.Reload(ctx), g.cfg.Nodes.Reload(ctx))
+		if c.HasCredentialFiles() {
+			results["credentials"] = g.clients.shared.Reload(ctx)
 		}
+		s.ReloadAddresses(results, func(addresses []string) error { return c.useAddresses(g, addresses) })
 		return results
 	})
+}
+
+func (c *Command) useAddresses(g *Gateway, addresses []string) error {
+	if slices.Equal(addresses, c.Addr) {
+		return nil
+	}
+	if err := c.checkAddresses(addresses); err != nil {
+		return err
+	}
+	if err := g.clients.nodes().SetAddresses(addresses); err != nil {
+		return err
+	}
+	c.Addr = addresses
+	g.cfg.Log.Info("the addresses of the nodes were reloaded", "addr", strings.Join(addresses, ","))
+	return nil
 }
 
 // secretHash stands for a password or a secret. Comparing hashes does not reveal its length.
