@@ -41,8 +41,10 @@ type recordRow struct {
 	At *moment
 	// User is set if the subject is one. About is any other subject.
 	User, About, NodeName string
-	By                    credential
-	Level                 Level
+	// Label is that of the record's session, if that still exists.
+	Label string
+	By    credential
+	Level Level
 }
 
 func (s *snapshot) rowOf(r *v1.AuditRecord) recordRow {

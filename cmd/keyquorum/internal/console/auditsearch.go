@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
+	"github.com/keyquorum/keyquorum/internal/audit"
 	"github.com/keyquorum/keyquorum/internal/identity"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -25,6 +26,8 @@ type query struct {
 	until time.Time
 	// before is the record after the last one to read; 0 for the newest.
 	before uint64
+	// backTo is the id of a key whose first record ends the search; empty for none.
+	backTo string
 	limit  int
 	// paged is set if the page has its own link to older records.
 	paged bool
@@ -41,7 +44,9 @@ type records struct {
 
 	// missing is how many of the records From to To the node does not have.
 	missing uint64
-	refused bool
+	// complete is set if older records do not matter.
+	complete bool
+	refused  bool
 }
 
 func search(ctx context.Context, s *snapshot, q query) records {
@@ -49,6 +54,9 @@ func search(ctx context.Context, s *snapshot, q query) records {
 		found, err := q.run(ctx, s, node)
 		if err == nil {
 			found.Problem = q.shortfall(ctx, node, &found)
+			ctx, cancel := context.WithTimeout(ctx, s.timeout/4)
+			defer cancel()
+			addLabels(ctx, node, found.Rows)
 		}
 		return found, err
 	})
@@ -76,7 +84,7 @@ func (q query) run(ctx context.Context, s *snapshot, node *rpcclient.Client) (fo
 			if q.filter.Matches(r) {
 				found.Rows = append(found.Rows, s.rowOf(r))
 			}
-			if len(found.Rows) == q.limit {
+			if found.complete = len(found.Rows) == q.limit || q.endsAt(r); found.complete {
 				found.From = r.GetSequence()
 				return found, nil
 			}
@@ -86,6 +94,12 @@ func (q query) run(ctx context.Context, s *snapshot, node *rpcclient.Client) (fo
 			return found, nil
 		}
 	}
+}
+
+// endsAt reports whether a record is that of the making of the key backTo.
+func (q query) endsAt(r *v1.AuditRecord) bool {
+	kind := audit.Kind(r.GetKind())
+	return q.backTo != "" && r.GetKeyId() == q.backTo && (kind == audit.KeyMade || kind == audit.KeyRotated)
 }
 
 // start returns the record after the last one to search; 0 for the newest.
@@ -106,7 +120,7 @@ func (q query) shortfall(ctx context.Context, node *rpcclient.Client, found *rec
 	if found.missing > 0 {
 		lacks = fmt.Sprintf("This node lacks %s of the searched records, so matches can be missing.", number(found.missing))
 	}
-	if q.paged || found.From <= 1 || found.From > found.To || len(found.Rows) == q.limit {
+	if q.paged || found.From <= 1 || found.From > found.To || found.complete {
 		if lacks == "" {
 			return nil
 		}

@@ -276,8 +276,11 @@ func (s *scene) checkLists(want survivors, when string) {
 		"the console's page of ada":  strings.Contains(s.page("/user?name=ada", ""), label),
 		"the console's list of them": strings.Contains(list, label) && !strings.Contains(list, "no valid token"),
 	}
+	reports["the label on the console's page of the token"] = strings.Contains(s.page("/token", s.access), label)
 	if s.refresh != "" {
-		reports["the console's page of the refresh token"] = strings.Contains(s.page("/token", s.refresh), "can refresh")
+		page := s.page("/token", s.refresh)
+		reports["the console's page of the refresh token"] = strings.Contains(page, "can refresh")
+		reports["the label on that page"] = strings.Contains(page, label)
 	}
 	s.agree(when, "the session lives", want.session, reports)
 	s.agree(when, "the session exists", want.session || want.stored, map[string]bool{"List": has(all)})

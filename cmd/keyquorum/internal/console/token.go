@@ -43,6 +43,8 @@ type tokenPage struct {
 	Content         *token.Verified
 	Issued, Expires *moment
 	Claims          string
+	// Label is that of its session, if that still exists.
+	Label string
 	// Ends has the audit records that may have ended the token's key.
 	Ends *records
 }
@@ -71,6 +73,7 @@ func (c *Console) explainToken(v *visit) {
 	case isAccess:
 		page.describe(content, v.cluster.now())
 		page.verify(v, raw, strings.TrimSpace(v.r.PostForm.Get("audience")))
+		page.findLabel(v)
 	default:
 		page.Verdict, page.Level, page.Reason = "Invalid", Bad, v1.VerifyResponse_MALFORMED.String()
 		page.Why = "It is not a Keyquorum token, or it was cut or changed. Copy all three parts, without line breaks."
@@ -87,16 +90,18 @@ func (p *tokenPage) explainRefresh(v *visit, refresh token.Refresh) {
 		return
 	}
 	p.Stale = stale
-	if slices.ContainsFunc(all, func(d *v1.SessionDetail) bool {
+	if i := slices.IndexFunc(all, func(d *v1.SessionDetail) bool {
 		same := d.SecretId == nil || d.GetSecretId() == refresh.SecretID // older nodes do not tell
 		return same && d.GetSession().GetSession() == p.Session && d.GetSession().GetRefreshExpiresAt() != nil
-	}) {
+	}); i >= 0 {
+		p.Label = all[i].GetSession().GetLabel()
 		p.Why += " A session with its id exists, and can refresh."
 		return
 	}
 	p.Verdict, p.Level, p.Why = "Invalid", Bad, "It is a refresh token whose session has ended, or never existed here."
 	p.Ends = new(search(v.r.Context(), v.cluster, query{
-		filter: ending{userHistory: userHistory{p.User}, session: p.Session}, limit: historyRecords,
+		filter: ending{userHistory: userHistory{p.User}, session: p.Session},
+		backTo: refresh.SecretID, limit: historyRecords,
 	}))
 }
 
@@ -140,9 +145,19 @@ func (p *tokenPage) verify(v *visit, raw, audience string) {
 	}
 	if res.GetReason() == v1.VerifyResponse_KEY_NOT_FOUND {
 		p.Ends = new(search(v.r.Context(), v.cluster, query{
-			filter: ending{userHistory{p.User}, p.Session, p.Content.KeyID, p.Content.IssuedAt}, limit: historyRecords,
+			filter: ending{userHistory{p.User}, p.Session, p.Content.KeyID, p.Content.IssuedAt},
+			backTo: p.Content.KeyID, limit: historyRecords,
 		}))
 	}
+}
+
+// findLabel looks for the session of an access token, unless a record says that it has ended.
+func (p *tokenPage) findLabel(v *visit) {
+	if p.Problem != nil || p.Ends != nil && slices.ContainsFunc(p.Ends.Rows, recordRow.endsSession) {
+		return
+	}
+	all, _, _ := sessionsOf(v.r.Context(), v.cluster, p.User) // the id will do
+	p.Label = labelAt(all, p.Session, p.Content.IssuedAt)
 }
 
 func (p *tokenPage) why(reason v1.VerifyResponse_Reason) string {
