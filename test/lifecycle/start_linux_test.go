@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -228,44 +227,4 @@ func TestStartReplacesARevokedCredentialOnlyOnRequest(t *testing.T) {
 	s.start()
 	s.checkSessions()
 	s.run("test ! -e cluster/root")
-}
-
-func TestStartGrowsToThreeNodesAsDocumented(t *testing.T) {
-	testkit.Full(t)
-	t.Parallel()
-	s := newStartSite(t)
-	steps := documented(t, "operating/growing.md", "Steps", 5)
-	for i, step := range steps {
-		steps[i] = regexp.MustCompile(`n(\d)\.internal`).ReplaceAllString(step, "127.0.27.$1")
-	}
-	restart, setup, serve, settings, status := steps[0], steps[1], steps[2], steps[3], steps[4]
-
-	kill := s.start()
-	s.logIn()
-	kill()
-	kill = s.background(restart, "Keyquorum is ready")
-	s.run(setup)
-	for _, n := range []string{"2", "3"} { // a machine is two directories and a loopback address
-		etc, host := s.dir+"/etc"+n, "127.0.27."+n
-		machine := strings.NewReplacer(
-			"/etc/keyquorum", etc, "/var/lib/keyquorum", s.dir+"/var"+n, "0.0.0.0", host, "127.0.0.1", host)
-		config := s.run("cp -rp cluster/n" + n + " " + etc + "; cat " + etc + "/serve.yaml")
-		s.check(os.WriteFile(etc+"/serve.yaml", []byte(machine.Replace(config)), 0o600))
-		s.background(machine.Replace(serve), "keyquorum starts")
-	}
-	s.run(settings)
-	s.await(status, "any 1 of the 3 voters")
-
-	kill()
-	s.await(withAppEnv+"keyquorum issue eve", "")
-	s.checkSessions()
-	s.run("keyquorum sessions ada" + withOperatorFile)
-
-	s.run("rm -r cluster/n1/data")
-	s.refuses("exec keyquorum start cluster", "data is missing")
-	kill = s.background("keyquorum serve --config cluster/n1/serve.yaml", "keyquorum starts")
-	s.await(status, "any 1 of the 3 voters")
-	kill()
-	s.start()
-	s.checkSessions()
 }

@@ -214,5 +214,5 @@ func remedy(asked *v1.StatusResponse, t tally) string {
 	case len(t.standbys) > 0 || t.voters > 1:
 		return "start one more node"
 	}
-	return "start two more nodes"
+	return `start two more nodes, as "keyquorum grow" does`
 }

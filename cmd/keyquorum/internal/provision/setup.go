@@ -417,7 +417,10 @@ func (c *Setup) explain(out *cli.Printer, nodes []setupNode, updated []string) {
 		if exists(c.in(startFile)) {
 			out.Printf("Let up to five nodes vote:\n  %s settings wanted-voters=5 --config %s\n", self, client)
 		}
-		out.Printf("Then check the cluster:\n  %s status --config %s\n", self, client)
+		out.Printf("Then check the cluster, which also tells you if wanted-voters is too low:\n  %s status --config %s\n", self, client)
+		if !nodes[0].local {
+			out.Printf("Or let \"%s grow %s\" do all this, with the same --node flags.\n", self, c.Dir)
+		}
 		return
 	}
 	export := "export KEYQUORUM_CONFIG=" + client
