@@ -81,9 +81,11 @@ func TestARecoveryFromAPipeSaysWhomItLocksOut(t *testing.T) {
 	const line = "init --from - --old-cluster-is-off --wait 60s "
 	sh = at(t, nobody())
 	wants(t, sh.pipe(1, saved[:len(saved)-1], line).errors, "truncated")
-	wants(t, sh.pipe(1, saved, line+"--keep-api-token twin").errors, `2 API tokens are called "twin"`, twin)
+	wants(t, sh.pipe(2, saved, line+"--keep-api-token twin").errors, `2 API tokens are called "twin"`, twin)
 	wants(t, sh.pipe(2, saved, line+"--keep-api-token "+token).errors, "not tokens")
-	if said := sh.pipe(1, saved, line+"--keep-api-token "+token[:30]).errors; !strings.Contains(said, "is unknown") || strings.Contains(said, token[:24]) {
+	wants(t, sh.pipe(2, saved, line+"--keep-api-token shpo").errors, "is unknown")
+	wants(t, sh.pipe(1, saved, line+"--keep-api-token "+strings.Repeat("a", len(twin))).errors, "is unknown")
+	if said := sh.pipe(2, saved, line+"--keep-api-token "+token[:30]).errors; !strings.Contains(said, "is unknown") || strings.Contains(said, token[:24]) {
 		t.Errorf("a part of a token: %s", said)
 	}
 	for name, c := range map[string]struct{ flags, kept, lost string }{
@@ -103,7 +105,7 @@ func TestARecoveryFromAPipeSaysWhomItLocksOut(t *testing.T) {
 				return
 			}
 			wants(t, r.errors, "locks out", c.lost, "--keep-all-api-tokens")
-			wants(t, out, "Applications are locked out. The recovery has revoked these API tokens: "+c.lost+".", "api-token create")
+			wants(t, out, "Applications are locked out. The recovery revokes these API tokens: "+c.lost+".", "api-token create")
 			if !strings.HasSuffix(out, "recover-cluster.md.") {
 				t.Errorf("the lockout is not the last thing said: %s", out)
 			}

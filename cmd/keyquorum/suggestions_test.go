@@ -16,7 +16,7 @@ func TestAGuessedCommandGetsTheRightOne(t *testing.T) {
 		"user logout ada":           `"keyquorum revoke USER"`,
 		"sessions revoke ada":       `"keyquorum revoke USER"`,
 		"login ada":                 `"keyquorum issue USER"`,
-		"restore last.backup":       `"keyquorum init --from BACKUP`,
+		"recover last.backup":       `"keyquorum init --from BACKUP`,
 		"backup restore":            `"backup restore" is not a command. To recover`,
 		"join n1:7402":              `"keyquorum setup DIR --if-missing`,
 		"add-node":                  `"keyquorum setup DIR --if-missing`,

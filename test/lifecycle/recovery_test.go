@@ -63,20 +63,6 @@ func (d *disaster) sh(line string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// on runs a line with a node's paths, and does what it asks of systemd.
-func (d *disaster) on(n *e2e.Node, line string) {
-	d.t.Helper()
-	paths := strings.NewReplacer("/var/lib/keyquorum", n.Dir, "/etc/keyquorum/keyring", d.Keyring())
-	switch d.sh(`systemctl() { echo "$@"; }; ` + paths.Replace(line)) {
-	case "start keyquorum":
-		n.Start()
-	case "stop keyquorum":
-		if n.Running() {
-			n.Terminate()
-		}
-	}
-}
-
 func (d *disaster) newClient() (app *client.Client, apiTokenID string) {
 	secret := d.sh("keyquorum api-token create --role issuer,verifier,revoker --ttl 1h")
 	app, err := client.New(client.Config{Addrs: d.addresses, CAFile: d.Env()["KEYQUORUM_TLS_CA"], APIToken: secret})
@@ -112,21 +98,26 @@ func (d *disaster) startGateway() func(token string) int {
 
 var completeBefore = regexp.MustCompile(`complete before +(\S+)`)
 
-// followRunbook runs the commands of the recovery runbook, and returns the time that "backup show" printed.
+// followRunbook recovers nodes that run without the package, and returns the time that the backup has printed.
 func (d *disaster) followRunbook(survivor *e2e.Node, apiTokenID string, keepSessions bool) time.Time {
-	steps := documented(d.t, "runbooks/recover-cluster.md", "Runbook", 6) // the sixth is an alternative to the fifth
-	if keepSessions {
-		steps[4] = steps[5]
-	}
+	page := testkit.ReadPage(d.t, "docs/runbooks/recover-cluster.md")
+	backUp, steps := page.Code(d.t, "Without the package", "sh")[0], page.Code(d.t, "Runbook", "sh")
 	for _, n := range d.Nodes {
-		d.on(n, steps[0])
+		if n.Running() {
+			n.Terminate()
+		}
 	}
-	d.on(survivor, steps[1])
-	printed := completeBefore.FindStringSubmatch(d.sh(steps[2]))[1]
+	paths := strings.NewReplacer("dir data", "dir "+survivor.Dir, "--keyring keyring", "--keyring "+d.Keyring())
+	printed := completeBefore.FindStringSubmatch(d.sh(paths.Replace(backUp)))[1]
 	for _, n := range d.Nodes {
-		d.on(n, steps[3])
+		n.Empty()
+		n.Start()
 	}
-	d.t.Log(d.sh(strings.NewReplacer("NAMES", apiTokenID, "TIME", printed).Replace(steps[4])))
+	found := strings.Replace(steps[len(steps)-1], "--keep-all-api-tokens", "--keep-api-token "+apiTokenID, 1)
+	if !keepSessions {
+		found = strings.Replace(found, "--keep-sessions --accept-loss-after TIME", "", 1)
+	}
+	d.t.Log(d.sh(strings.Replace(found, "TIME", printed, 1)))
 	cutoff, err := time.Parse(time.RFC3339, printed)
 	if err != nil {
 		d.t.Fatal(err)

@@ -19,23 +19,29 @@ import (
 
 // Backup has the commands for backups.
 type Backup struct {
-	Create backupCreateCommand `cmd:"" example:"backup create --output keyquorum.backup" help:"Back up a running cluster or a stopped node. The backup has the settings, the hashes of the API tokens, and the hash of the last audit record. It does not have the keyring: keep a copy of that too, because a recovery needs both."`
+	Create backupCreateCommand `cmd:"" example:"backup create cluster --output cluster.tar.gz" help:"Back up a running cluster or a stopped node. The backup has the settings, the hashes of the API tokens, and the hash of the last audit record. With DIR, it is a secret archive that also has the keys and certificates, ready for \"keyquorum restore\". Without DIR, keep a copy of the keyring too, because a recovery needs both."`
 	Show   backupShowCommand   `cmd:"" example:"backup show keyquorum.backup" help:"Check a backup and show what it contains."`
 }
 
 type backupCreateCommand struct {
+	Dir string `arg:"" optional:"" nonempty:"" help:"The cluster's folder. The archive gets its files, but no data directory. The cluster is asked with DIR/operator/client.yaml."`
+
 	Output       string `percall:"" nonempty:"" placeholder:"FILE" help:"The file to write. Default: standard output."`
 	DataDir      string `percall:"" nonempty:"" placeholder:"DIR" help:"Read the data directory of a stopped node, instead of asking the cluster. Nothing in it is changed."`
+	ThisNode     bool   `percall:"" help:"Like --data-dir and --keyring, for the stopped node of this machine's unit keyquorum or keyquorum-single."`
 	Keyring      string `placeholder:"KEYRING" help:"The node's keyring. Required with --data-dir."`
-	WithSessions bool   `percall:"" help:"Include the sessions. Needs --data-dir."`
+	WithSessions bool   `percall:"" help:"Include the sessions. Needs a stopped node: --this-node, --data-dir, or n1 in DIR."`
 
 	cli.Cluster
 }
 
 func (c *backupCreateCommand) Check() (faults []string) {
-	if c.WithSessions && c.DataDir == "" {
-		faults = append(faults, "--with-sessions: needs --data-dir, as running nodes never send keys: "+
-			"stop one node and name its data directory")
+	if c.Dir != "" && c.DataDir != "" || c.ThisNode && c.Dir+c.DataDir != "" {
+		faults = append(faults, "DIR, --this-node and --data-dir: cannot be used together: choose one")
+	}
+	if c.WithSessions && c.Dir+c.DataDir == "" && !c.ThisNode {
+		faults = append(faults, "--with-sessions: needs --data-dir, --this-node or DIR, as running nodes never send keys: "+
+			"stop one node, and back it up")
 	}
 	if c.DataDir != "" && c.Keyring == "" {
 		faults = append(faults, "--keyring: is required with --data-dir, to authenticate the backup: "+
@@ -49,16 +55,11 @@ func (c *backupCreateCommand) Run(ctx context.Context, s *cli.Session) error {
 	if toStdout && s.Out.Terminal() {
 		return cli.Usagef("--output: a backup is binary: name a file, or redirect standard output")
 	}
-	create := c.fromDataDir
-	if c.DataDir == "" {
-		s.Ignored("without --data-dir", "keyring")
-		create = c.fromCluster
-	}
 	var b *backup.Backup
 	write := func(w io.Writer) (err error) {
 		p := cli.StartProgress(s, "Creating the backup")
 		defer p.Stop()
-		b, err = create(ctx, w, p)
+		b, err = c.create(ctx, s, w, p)
 		return err
 	}
 	var err error
@@ -66,7 +67,7 @@ func (c *backupCreateCommand) Run(ctx context.Context, s *cli.Session) error {
 	if toStdout {
 		report, err = s.Err, write(s.Out)
 	} else {
-		err = writeOutput(c.Output, write)
+		err = writeOutput(c.Output, c.Dir != "", write)
 	}
 	switch {
 	case err != nil:
@@ -74,16 +75,34 @@ func (c *backupCreateCommand) Run(ctx context.Context, s *cli.Session) error {
 	case s.JSON:
 		return report.JSON(summarizeBackup(b))
 	}
-	report.Printf("Created a backup.\n")
+	if c.Dir == "" {
+		report.Printf("Created a backup.\n")
+	} else {
+		report.Printf("Created an archive. Keep it secret, and on another disk: it has the keyring and all credentials.\n")
+	}
 	summarizeBackup(b).print(report)
 	return nil
 }
 
-func (c *backupCreateCommand) fromCluster(ctx context.Context, w io.Writer, _ *cli.Progress) (*backup.Backup, error) {
+func (c *backupCreateCommand) create(ctx context.Context, s *cli.Session, w io.Writer, p *cli.Progress) (*backup.Backup, error) {
+	switch {
+	case c.Dir != "":
+		s.Ignored("with DIR", "addr", "tls-ca", "tls-cert", "tls-key", "api-token-file")
+		return c.fromFolder(ctx, s, w, p)
+	case c.ThisNode:
+		return c.fromNodeIn(ctx, w, p, packagedSettings...)
+	case c.DataDir != "":
+		return c.fromDataDir(ctx, w, p)
+	}
+	s.Ignored("without --data-dir", "keyring")
+	return c.fromCluster(ctx, w)
+}
+
+func (c *backupCreateCommand) fromCluster(ctx context.Context, w io.Writer) (*backup.Backup, error) {
 	res, err := c.Client.CreateBackup(ctx)
 	if cli.IsAny(err, rpcclient.ErrUnimplemented, rpcclient.ErrUnavailable, rpcclient.ErrDeadlineExceeded) {
 		if e, ok := errors.AsType[*rpcclient.Error](err); ok {
-			e.Message += "; if the cluster has lost its quorum or runs an older version, stop a node and use --data-dir"
+			e.Message += "; if the cluster has lost its quorum or runs an older version, stop a node and use --data-dir or --this-node"
 		}
 	}
 	if err != nil {
@@ -116,15 +135,16 @@ func (c *backupCreateCommand) fromDataDir(ctx context.Context, w io.Writer, p *c
 }
 
 // writeOutput writes a backup to path, for its owner only. An earlier backup stays until the new one is on the disk.
-func writeOutput(path string, write func(io.Writer) error) error {
-	if err := checkReplaceable(path); err != nil {
+func writeOutput(path string, archive bool, write func(io.Writer) error) error {
+	if err := checkReplaceable(path, archive); err != nil {
 		return fmt.Errorf("--output: %w: name another file", err)
 	}
 	return plainfile.Write(path, write)
 }
 
-// checkReplaceable keeps a mistyped path from destroying another file, such as the keyring.
-func checkReplaceable(path string) error {
+// checkReplaceable keeps a mistyped path from destroying another file, such as the keyring. Only an archive
+// replaces an archive, which has the keyring too.
+func checkReplaceable(path string, archive bool) error {
 	f, err := plainfile.OpenFile(path, os.O_RDONLY, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -133,7 +153,13 @@ func checkReplaceable(path string) error {
 		return err
 	}
 	defer f.Close()
-	if _, err := backup.Check(io.LimitReader(f, 1<<10)); errors.Is(err, backup.ErrNotBackup) {
+	var saved io.Reader = f
+	if archive {
+		if saved, _, err = unwrap(f); err != nil {
+			return fmt.Errorf("%s exists and is not a complete archive", path)
+		}
+	}
+	if _, err := backup.Check(io.LimitReader(saved, 1<<10)); errors.Is(err, backup.ErrNotBackup) {
 		return fmt.Errorf("%s exists and is not a backup", path)
 	}
 	return nil

@@ -15,10 +15,12 @@ import (
 )
 
 type backupShowCommand struct {
-	File    string `arg:"" help:"The backup, or - for standard input."`
+	File    string `arg:"" help:"The backup or archive, or - for standard input."`
 	Keyring string `placeholder:"KEYRING" help:"Also check with this keyring that nobody has changed the backup."`
 
 	cli.Format
+
+	files int // of an archive
 }
 
 func (c *backupShowCommand) Run(ctx context.Context, s *cli.Session) error {
@@ -29,8 +31,9 @@ func (c *backupShowCommand) Run(ctx context.Context, s *cli.Session) error {
 	answer := struct {
 		backupSummary
 		Authenticated bool              `json:"authenticated"`
+		Files         int               `json:"files,omitempty"`
 		APITokens     []json.RawMessage `json:"apiTokens"`
-	}{summarizeBackup(b), c.Keyring != "", []json.RawMessage{}}
+	}{summarizeBackup(b), c.Keyring != "", c.files, []json.RawMessage{}}
 	var tokens []*v1.APIToken
 	for _, t := range b.State.APITokens() {
 		token := rpc.APITokenMessage(t)
@@ -45,6 +48,9 @@ func (c *backupShowCommand) Run(ctx context.Context, s *cli.Session) error {
 			out.Printf("The backup is intact, and the keyring authenticates it.\n")
 		} else {
 			out.Printf("The backup's checksums match. To authenticate it, add --keyring.\n")
+		}
+		if c.files > 0 {
+			out.Printf("It is in an archive, with %d files of the cluster's folder.\n", c.files)
 		}
 		answer.print(out)
 		if len(tokens) == 0 {
@@ -68,7 +74,11 @@ func (c *backupShowCommand) read(ctx context.Context, s *cli.Session) (*backup.B
 	}
 	p := cli.StartProgress(s, "Reading the backup")
 	defer p.Stop()
-	file = io.TeeReader(file, p)
+	file, files, err := unwrap(io.TeeReader(file, p))
+	if err != nil {
+		return nil, err
+	}
+	c.files = len(files)
 	if c.Keyring == "" {
 		return backup.Inspect(file)
 	}

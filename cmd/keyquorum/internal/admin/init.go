@@ -42,8 +42,10 @@ func (c *Init) Run(ctx context.Context, s *cli.Session) error {
 	}
 	defer first.Close()
 	if c.From != "" {
-		err = c.recoverAt(ctx, s, first, c.Wait)
-		defer c.printLockout(s) // after the verdict, which is about the nodes alone
+		if err := c.recoverAt(ctx, s, first, c.Wait); err != nil {
+			return err
+		}
+		defer c.PrintConsequences(s) // after the verdict, which is about the nodes alone
 	}
 	waiting, stop := context.WithTimeout(ctx, c.Wait)
 	defer stop()

@@ -11,7 +11,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/identity"
 )
 
-func (f *recoveryFlags) checkKept() (faults []string) {
+func (f *Recovery) checkKept() (faults []string) {
 	if f.KeepAllAPITokens && len(f.KeepAPIToken) > 0 {
 		faults = append(faults, "--keep-all-api-tokens: cannot be used with --keep-api-token: leave one out")
 	}
@@ -22,10 +22,12 @@ func (f *recoveryFlags) checkKept() (faults []string) {
 }
 
 // chooseAPITokens returns the ids of the backup's API tokens that stay, and the names of the others that work now.
-func (f *recoveryFlags) chooseAPITokens(all []fsm.APIToken, now time.Time) (kept, revoked []string, err error) {
+func (f *Recovery) chooseAPITokens(all []fsm.APIToken, now time.Time) (kept, revoked []string, err error) {
 	for _, wanted := range f.KeepAPIToken {
 		id, err := findAPIToken(all, wanted, now)
-		if err != nil {
+		if err != nil && !identity.IsAPITokenID(wanted) {
+			return nil, nil, cli.Usagef("--keep-api-token: %v", err)
+		} else if err != nil {
 			return nil, nil, fmt.Errorf("--keep-api-token: %w", err)
 		}
 		kept = append(kept, id)
@@ -64,13 +66,34 @@ func findAPIToken(all []fsm.APIToken, wanted string, now time.Time) (string, err
 
 func unexpired(t fsm.APIToken, now time.Time) bool { return t.Expires.IsZero() || t.Expires.After(now) }
 
-// printLockout says which applications a recovery has locked out, if any.
-func (f *recoveryFlags) printLockout(s *cli.Session) {
-	if len(f.revoked) == 0 || s.JSON {
+// Revoked returns the names of the working API tokens that the plan revokes.
+func (f *Recovery) Revoked() []string { return f.revoked }
+
+// WarnOfLockout says which applications the plan locks out, if any.
+func (f *Recovery) WarnOfLockout(s *cli.Session) {
+	if len(f.revoked) > 0 {
+		s.Warnf("this recovery locks out the applications with these API tokens, which it revokes: %s. "+
+			"--keep-all-api-tokens or --keep-api-token NAME would keep them", cli.Both(f.revoked))
+	}
+}
+
+// PrintConsequences says what the operator must do after the recovery, and last which applications are locked out.
+func (f *Recovery) PrintConsequences(s *cli.Session) {
+	if s.JSON {
+		return
+	}
+	if f.KeepSessions {
+		s.Out.Printf("Repeat all logouts and revocations since %s.\n", cli.Stamp(f.lossAfter))
+	}
+	if f.KeepAllAPITokens {
+		s.Out.Printf("Revoke again any API token that was revoked after the backup, and replace any that was created after it: " +
+			"see \"keyquorum api-token\".\n")
+	}
+	if len(f.revoked) == 0 {
 		return
 	}
 	s.Out.Printf("\n%s\n", s.Out.Paint(cli.Bold, "Applications are locked out."))
-	s.Out.Paragraph(`The recovery has revoked these API tokens: %s. Give each application a new one from "keyquorum api-token create". `+
+	s.Out.Paragraph(`The recovery revokes these API tokens: %s. Give each application a new one from "keyquorum api-token create". `+
 		`Or empty the nodes' data directories, and recover again with --keep-all-api-tokens: see "Repeating a recovery" in `+
 		`docs/runbooks/recover-cluster.md.`, cli.Both(f.revoked))
 }

@@ -61,7 +61,7 @@ func (s *settings) apply(kctx *kong.Context) error {
 	if kctx.Error != nil {
 		s.faults = append(s.faults, kctx.Error.Error())
 	}
-	if path, where := s.configPath(kctx); path != "" {
+	if path, where := s.configPath(kctx); path != "" && !isSelfContained(kctx.Selected()) {
 		s.path = path
 		if err := s.readFile(path); err != nil {
 			s.fault(where, err.Error())
@@ -89,6 +89,16 @@ func (s *settings) apply(kctx *kong.Context) error {
 		return &UsageError{slices.Compact(s.faults)}
 	}
 	return nil
+}
+
+// SelfContained is a Command that reads no settings file, and so also runs if that is missing.
+type SelfContained interface{ IgnoresSettings() }
+
+func isSelfContained(node *kong.Node) (yes bool) {
+	if node != nil {
+		_, yes = node.Target.Addr().Interface().(SelfContained)
+	}
+	return yes
 }
 
 func (s *settings) check(command any) {

@@ -152,6 +152,9 @@ func (c *Start) readSettings(s *cli.Session, path string) (*run.Serve, error) {
 // bootstrap founds the cluster on the first run, provides the application's credential, and reports readiness.
 func (c *Start) bootstrap(ctx context.Context, s *cli.Session, dir *startDir, m *server.Server) error {
 	lost := dir.checkAddress(ctx, m.RPCAddress, c.log) // first, as a node that the others cannot reach may never be ready
+	if err := dir.carryOutRecovery(ctx, m, c.log); err != nil {
+		return err
+	}
 	first, founded := !dir.established() && !dir.grown(), false
 	if first {
 		if c.Given.WantedVoters == nil {

@@ -238,7 +238,7 @@ func (d *startDir) checkIntact(serve *run.Serve) error {
 		return fmt.Errorf("the keyring %s is missing, and the data cannot be read without it: copy it from %s, "+
 			"another node or a backup. For a new cluster, name another folder", own, d.in(rootFolder, keyringFile))
 	}
-	if d.established() && !d.grown() && !cli.HasNode(serve.DataDir) {
+	if d.established() && !d.grown() && !cli.HasNode(serve.DataDir) && !d.recoveryIsDue() {
 		return fmt.Errorf(`the node's data is missing from %s: check that its disk is mounted. If it is lost, restore it `+
 			`from a backup (docs/runbooks/restore-single-node.md). If the cluster has other nodes, run `+
 			`"keyquorum serve --config %s" once, which rejoins them. For a new cluster, name another folder`,
@@ -252,13 +252,25 @@ func (d *startDir) followFolder() error {
 	if d.state.Dir == d.Dir {
 		return nil
 	}
+	if err := d.movePaths(d.state.Dir); err != nil {
+		return err
+	}
+	if err := setVariable(d.in(appEnvFile), caVariable, d.in(certs.CACertFile)); err != nil {
+		return err
+	}
+	d.state.Dir = d.Dir
+	return d.save(d.state)
+}
+
+// movePaths corrects the settings files, which were written for the folder old.
+func (d *startDir) movePaths(old string) error {
 	for _, path := range slices.Concat(d.find("*/"+serveSettings), d.find("*/"+clientFile)) {
 		file, err := readSettingsFile(path)
 		if err != nil {
 			return err
 		}
 		folder := filepath.Dir(path)
-		before := filepath.Join(d.state.Dir, filepath.Base(folder))
+		before := filepath.Join(old, filepath.Base(folder))
 		for _, name := range []string{"data-dir", "keyring", "tls-ca", "tls-cert", "tls-key"} {
 			if value := file.get(name); filepath.Dir(value) == before {
 				file.set(name, filepath.Join(folder, filepath.Base(value)))
@@ -268,11 +280,7 @@ func (d *startDir) followFolder() error {
 			return err
 		}
 	}
-	if err := setVariable(d.in(appEnvFile), caVariable, d.in(certs.CACertFile)); err != nil {
-		return err
-	}
-	d.state.Dir = d.Dir
-	return d.save(d.state)
+	return nil
 }
 
 // changeAddress updates the certificate and all settings for other hosts or ports. It records the change first, so
