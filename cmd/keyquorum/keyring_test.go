@@ -95,6 +95,26 @@ func TestARotationWaitsForTheLeaderToLoadTheKey(t *testing.T) {
 	wants(t, at(t, node.URL).must(0, "keyring", "rotate", file, "--wait").out, "All keys are sealed under master key ")
 }
 
+func TestUnusedMasterKeysAreDroppedOnlyAfterTheRotation(t *testing.T) {
+	testkit.Full(t)
+	t.Parallel()
+	dir := t.TempDir()
+	held, file := filepath.Join(dir, "keyring"), filepath.Join(t.TempDir(), "keyring")
+	(&shell{t: t}).must(0, "keyring", "init", held)
+	sh := at(t, serveNode(t, dir, "n1", "--keyring-interval", "1s").rpc)
+	sh.must(0, "init", "--wait", "20s")
+	token, old := strings.TrimSpace(sh.must(0, "issue", "ada").out), fmt.Sprint(oldestMasterKey(t, held))
+	copySecret(t, held, file)
+	sh.must(0, "keyring", "rotate", file)
+	wants(t, sh.must(1, "keyring", "drop", file, "--unused").errors, "is not complete")
+	wants(t, sh.must(2, "keyring", "--wait").errors, "name the keyring")
+	copySecret(t, file, held)
+	sh.must(0, "keyring", file, "--wait")
+	wants(t, sh.must(0, "keyring", "drop", file, "--unused").out, "Dropped master key "+old)
+	wants(t, sh.must(0, "keyring", "drop", file, "--unused").out, "has only the primary master key")
+	awaitVerdict(t, sh, token, 0)
+}
+
 func TestKeyringCommandsSayWhatIsMissing(t *testing.T) {
 	here := &shell{t: t}
 	wants(t, here.must(2, "keyring", "drop", "file").errors, "missing flags: --master-key")

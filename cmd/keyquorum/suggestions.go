@@ -18,7 +18,7 @@ func (*commands) Suggestions() cli.Suggestions {
 		"ps, nodes, members, peers, info, leader":                       `To see the nodes and their health, run "keyquorum status".`,
 		"run, up, server, agent, daemon":                                `To try Keyquorum, run "keyquorum dev". For a node that keeps its data, run "keyquorum start DIR".`,
 		"stop, down, shutdown, restart":                                 `To stop a node, press Ctrl-C or send it SIGTERM. To take it out of the cluster for good, run "keyquorum remove NODE".`,
-		"bootstrap, install, cluster create":                            `To create a cluster of one node, run "keyquorum start DIR". For several nodes, begin with "keyquorum setup DIR".`,
+		"bootstrap, cluster create":                                     `To create a cluster of one node, run "keyquorum start DIR". For several nodes, begin with "keyquorum setup DIR".`,
 		"config, configure, set, get":                                   `To see the cluster's settings, run "keyquorum settings". To change one, add NAME=VALUE.`,
 		"log, logs, events, history, audit list, audit show, audit log": `To see who did what, run "keyquorum audit". A node writes its own log to standard error.`,
 		"ui, web, dashboard":                                            `To see the cluster in a browser, run "keyquorum console".`,

@@ -66,6 +66,9 @@ func TestRootFollowsNoLinkOutOfAServicesFolder(t *testing.T) {
 				t.Errorf("%s %s: %v", name, link, err)
 			}
 		}
+		if err := plainfile.Remove(path); err == nil {
+			t.Errorf("%s was removed", link)
+		}
 		if b, err := plainfile.Read(path, 99, nil); err == nil {
 			t.Errorf("%s: read %q", link, b)
 		}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
+	"slices"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/seal"
@@ -15,8 +17,8 @@ import (
 type Keyring struct {
 	Show   MasterKeys           `cmd:"" name:" " default:"withargs" hidden:""`
 	Init   keyringInitCommand   `cmd:"" example:"keyring init keyring" help:"Create the master keyring of a new cluster. Each node needs a copy. If it is lost, all keys are lost."`
-	Rotate keyringRotateCommand `cmd:"" example:"keyring rotate cluster/root/keyring --wait" help:"Add a new master key. If the file is root/keyring in a folder of setup or start, the nodes' copies there get it too. Then copy the file to each other node, which loads it by itself. Once all nodes have the new key, the cluster encrypts all signing keys again with it."`
-	Drop   keyringDropCommand   `cmd:"" example:"keyring drop cluster/root/keyring --master-key 2779471905" help:"Stop using a master key. It is removed from the cluster, the file, and the nodes' copies in a folder of setup or start; then copy the file to each other node. This is refused while a signing key is still encrypted with it. Backups from before the rotation need this key: first create a new backup, or keep a copy of the file."`
+	Rotate keyringRotateCommand `cmd:"" example:"keyring rotate cluster/root/keyring" help:"Add a new master key. If the file is root/keyring in a folder of setup or start, the nodes' copies there get it too. Then deliver it with \"keyquorum push\". Once all nodes have the new key, the cluster encrypts all signing keys again with it."`
+	Drop   keyringDropCommand   `cmd:"" example:"keyring drop cluster/root/keyring --unused" help:"Stop using a master key. It is removed from the cluster, the file, and the nodes' copies in a folder of setup or start; then deliver it with \"keyquorum push\". This is refused while a signing key is still encrypted with it. Backups from before the rotation need this key: first create a new backup, or keep a copy of the file."`
 }
 
 type keyringInitCommand struct {
@@ -51,9 +53,20 @@ func (c *keyringInitCommand) Run(ctx context.Context, s *cli.Session) error {
 
 type keyringDropCommand struct {
 	Keyring   string `arg:"" help:"The keyring's file."`
-	MasterKey uint32 `required:"" percall:"" placeholder:"ID" help:"The master key's id, as \"keyquorum keyring\" shows it."`
+	MasterKey uint32 `percall:"" placeholder:"ID" help:"The master key's id, as \"keyquorum keyring\" shows it."`
+	Unused    bool   `percall:"" help:"Drop all master keys that are older than the primary one. This is refused until the rotation is complete."`
 
 	cli.Cluster
+}
+
+func (c *keyringDropCommand) Check() []string {
+	switch {
+	case c.MasterKey == 0 && !c.Unused:
+		return []string{"missing flags: --master-key or --unused"}
+	case c.MasterKey != 0 && c.Unused:
+		return []string{"--unused: cannot be used together with --master-key"}
+	}
+	return nil
 }
 
 func (c *keyringDropCommand) Run(ctx context.Context, s *cli.Session) error {
@@ -61,9 +74,10 @@ func (c *keyringDropCommand) Run(ctx context.Context, s *cli.Session) error {
 	if err != nil {
 		return err
 	}
-	if ring, err := store.Load(ctx); err != nil {
+	ring, err := store.Load(ctx)
+	if err != nil {
 		return err
-	} else if !ring.Has(c.MasterKey) {
+	} else if !c.Unused && !ring.Has(c.MasterKey) {
 		return fmt.Errorf("%s: %w", c.Keyring, seal.ErrNoSuchKey)
 	}
 	status, err := c.Client.KeyringStatus(ctx)
@@ -79,19 +93,51 @@ func (c *keyringDropCommand) Run(ctx context.Context, s *cli.Session) error {
 	if primary == 0 {
 		return fmt.Errorf("%w: there is no primary master key", cli.ErrBadAnswer)
 	}
-	res, err := c.Client.RetireMasterKey(ctx, &v1.RetireMasterKeyRequest{MasterKey: c.MasterKey})
+	ids := []uint32{c.MasterKey}
+	if c.Unused {
+		if newestOf(ring) != primary || status.GetKeysToRewrap() > 0 {
+			return fmt.Errorf(`the rotation to master key %d is not complete, and nothing was dropped: see "keyquorum keyring %s", or add --wait to that`, newestOf(ring), c.Keyring)
+		}
+		ids = slices.DeleteFunc(ring.IDs(), func(id uint32) bool { return id == primary })
+	}
+	for _, id := range ids {
+		if err := c.drop(ctx, s, store, id, primary); err != nil {
+			return err
+		}
+	}
+	switch {
+	case s.JSON:
+	case len(ids) == 0:
+		s.Out.Printf("%s has only the primary master key.\n", c.Keyring)
+	default:
+		s.Out.Printf("Next, %s.\n", howToDeliver(store.Path()))
+	}
+	return nil
+}
+
+func (c *keyringDropCommand) drop(ctx context.Context, s *cli.Session, store *seal.Store, id, primary uint32) error {
+	res, err := c.Client.RetireMasterKey(ctx, &v1.RetireMasterKeyRequest{MasterKey: id})
 	if err == nil {
-		err = store.Drop(ctx, c.MasterKey, primary)
+		err = store.Drop(ctx, id, primary)
 	}
 	if err != nil {
 		return err
 	}
-	copies := UpdateKeyringCopies(ctx, s, store.Path(), c.MasterKey)
+	copies := UpdateKeyringCopies(ctx, s, store.Path(), id)
 	s.Warnf(`backups that were created with master key %d cannot be restored with this keyring: keep a copy of the `+
-		`keyring from before for as long as you keep them, or run "keyquorum backup create" now`, c.MasterKey)
+		`keyring from before for as long as you keep them, or run "keyquorum backup create" now`, id)
 	return s.Answer(res, nil, func(out *cli.Printer) {
-		out.Printf("Dropped master key %d from %s.\n", c.MasterKey, c.Keyring)
+		out.Printf("Dropped master key %d from %s.\n", id, c.Keyring)
 		copies.Print(out)
-		out.Printf("Copy the file to each node that does not read it from here. The node then drops the key by itself.\n")
 	})
+}
+
+func newestOf(ring *seal.Keyring) uint32 { return ring.IDs()[len(ring.IDs())-1] }
+
+// howToDeliver says how a changed keyring gets to the nodes.
+func howToDeliver(path string) string {
+	if root := filepath.Dir(path); filepath.Base(root) == "root" {
+		return fmt.Sprintf(`deliver it to the nodes: "%s push %s"`, cli.Program, filepath.Dir(root))
+	}
+	return "copy it to each node that does not read it from here"
 }

@@ -32,26 +32,27 @@ func (c *keyringRotateCommand) Run(ctx context.Context, s *cli.Session) error {
 		s.Out.Printf("Added master key %d to %s.\n", id, c.Keyring)
 		copies.Print(s.Out)
 		s.Out.Printf("\n%s\n", s.Out.Paint(cli.Bold, "Back this file up now."))
-		s.Out.Paragraph("Then copy it to each node that does not read it from here. The nodes load the key by themselves, and use it once all of them have it: see \"keyquorum keyring\".")
+		s.Out.Printf("Then %s.\n", howToDeliver(store.Path()))
+		s.Out.Printf("They use the key once all of them have it: \"%s keyring %s --wait\".\n", cli.Program, c.Keyring)
 	}
 	key := &v1.MasterKey{Id: id, State: v1.MasterKey_NEXT}
 	if c.Wait {
-		key, err = c.await(ctx, s, id)
+		key, err = awaitRotation(ctx, s, c.Client, id)
 	} else {
 		s.Offline("without --wait: only the file is changed")
 	}
 	return s.Answer(key, err, func(out *cli.Printer) {
 		if c.Wait {
 			out.Printf("\nAll keys are sealed under master key %d.\n", id)
-			out.Paragraph(`Remove the older ones with "keyquorum keyring drop". %s`, backUpFirst)
+			out.Paragraph(`Remove the older ones with "keyquorum keyring drop %s --unused". %s`, c.Keyring, backUpFirst)
 		}
 	})
 }
 
-// await waits until the master key is the primary one and nothing is sealed under another one. It prints the progress when it changes.
-func (c *keyringRotateCommand) await(ctx context.Context, s *cli.Session, id uint32) (*v1.MasterKey, error) {
+// awaitRotation waits until the master key is the primary one and nothing is sealed under another one. It prints the progress when it changes.
+func awaitRotation(ctx context.Context, s *cli.Session, client *rpcclient.Client, id uint32) (*v1.MasterKey, error) {
 	for printed := ""; ; {
-		status, err := c.Client.KeyringStatus(ctx)
+		status, err := client.KeyringStatus(ctx)
 		key := masterKeyOf(status, id)
 		progress := "held by " + holders(status, key)
 		switch {

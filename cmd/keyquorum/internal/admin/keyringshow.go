@@ -16,14 +16,27 @@ import (
 // MasterKeys shows the master keys, and the next step of a rotation.
 type MasterKeys struct {
 	Keyring string `arg:"" optional:"" help:"A keyring file, to see which of the master keys it has."`
+	Wait    bool   `percall:"" help:"First wait, and show the progress, until all signing keys are encrypted with the newest master key of that file."`
 
 	cli.Cluster
+}
+
+func (c *MasterKeys) Check() []string {
+	if c.Wait && c.Keyring == "" { // the nodes may not have loaded the new key yet, so the cluster cannot tell
+		return []string{"--wait: name the keyring that has the new master key, such as cluster/root/keyring"}
+	}
+	return nil
 }
 
 func (c *MasterKeys) Run(ctx context.Context, s *cli.Session) (err error) {
 	var ring *seal.Keyring
 	if c.Keyring != "" {
 		if ring, err = cli.LoadKeyring(ctx, "KEYRING", c.Keyring); err != nil {
+			return err
+		}
+	}
+	if c.Wait {
+		if _, err := awaitRotation(ctx, s, c.Client, newestOf(ring)); err != nil {
 			return err
 		}
 	}
@@ -66,12 +79,15 @@ func printKeyring(out *cli.Printer, status *v1.KeyringStatusResponse, ring *seal
 // backUpFirst goes with all advice to drop a master key.
 const backUpFirst = "Create a backup first, as older backups need the key that you drop."
 
+// withPush goes with advice to copy the keyring.
+const withPush = ` "keyquorum push" does that for a cluster's folder.`
+
 // nextStep returns the next step of a rotation of the master key; ring may be nil.
 func nextStep(status *v1.KeyringStatusResponse, ring *seal.Keyring) string {
 	if ring != nil {
 		for _, id := range ring.IDs() {
 			if masterKeyOf(status, id) == nil {
-				return fmt.Sprintf("no member that answers has master key %d: back up the keyring, and copy it to each member.", id)
+				return fmt.Sprintf("no member that answers has master key %d: back up the keyring, and deliver it to each member.%s", id, withPush)
 			}
 		}
 	}
@@ -86,7 +102,7 @@ func nextStep(status *v1.KeyringStatusResponse, ring *seal.Keyring) string {
 		inKeyring := ring == nil && len(k.GetHolders()) > 0 || ring != nil && ring.Has(id)
 		switch {
 		case needed && len(lack) > 0:
-			return fmt.Sprintf("copy the keyring that has master key %d to %s.", id, cli.Both(lack))
+			return fmt.Sprintf("copy the keyring that has master key %d to %s.%s", id, cli.Both(lack), withPush)
 		case needed && len(silent) > 0:
 			return fmt.Sprintf("bring back %s, or remove it with \"keyquorum remove\": it may not have master key %d.", cli.Both(silent), id)
 		case state == v1.MasterKey_NEXT:
@@ -97,9 +113,9 @@ func nextStep(status *v1.KeyringStatusResponse, ring *seal.Keyring) string {
 		case state == v1.MasterKey_OLDER && (k.GetKeys() > 0 || status.GetKeysToRewrap() > 0):
 			return "wait until all keys are sealed again."
 		case (state == v1.MasterKey_OLDER || state == v1.MasterKey_RETIRED) && inKeyring:
-			return fmt.Sprintf("\"keyquorum keyring drop KEYRING --master-key %d\", then copy the keyring to each member: nothing is sealed under this master key any more. %s", id, backUpFirst)
+			return fmt.Sprintf("\"keyquorum keyring drop KEYRING --master-key %d\", then \"keyquorum push\" or copy the keyring to each member: nothing is sealed under this master key any more. %s", id, backUpFirst)
 		case state == v1.MasterKey_RETIRED && len(k.GetHolders()) > 0:
-			return fmt.Sprintf("copy the keyring, which no longer has master key %d, to each member.", id)
+			return fmt.Sprintf("copy the keyring, which no longer has master key %d, to each member.%s", id, withPush)
 		}
 	}
 	return "nothing to do. To replace the master key, run \"keyquorum keyring rotate KEYRING\"."

@@ -127,11 +127,11 @@ func (d delivery) print(out *cli.Printer) {
 	if d.Error != "" {
 		text += "\nfailed: " + d.Error
 	}
-	lines := strings.Split(strings.TrimSpace(text), "\n")
-	for i, line := range lines {
-		lines[i] = cli.Clean(strings.TrimSpace(line))
+	before := d.label() + ":"
+	for line := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
+		out.Printf("%s %s\n", before, strings.TrimSpace(line))
+		before = " "
 	}
-	out.Printf("%s: %s\n", d.label(), strings.Join(lines, "\n  "))
 }
 
 // selected returns the names of the nodes to push.

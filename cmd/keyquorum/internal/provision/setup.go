@@ -402,12 +402,9 @@ func (c *Setup) explain(out *cli.Printer, nodes []setupNode, updated []string) {
 			out.Printf("  %s serve --config %s\n", self, filepath.Join(c.folder(n.name), serveSettings))
 		}
 	} else {
-		out.Printf("Copy each node's folder to its machine, as %s there. Protect it like a private key:\n", nodeConfig)
-		for _, n := range nodes {
-			out.Printf("  %s  to %s\n", c.folder(n.name), n.hosts[0])
-		}
-		out.Printf("Start each node there, as the user who owns these files and %s:\n", nodeData)
-		out.Printf("  %s serve --config %s/%s\n", cli.Program, nodeConfig, serveSettings)
+		out.Printf("Install the package on each node's machine. Then send the nodes their files through ssh, and start them:\n")
+		out.Printf("  %s push %s --start\n", self, c.Dir)
+		out.Printf("Without ssh or the package, see docs/operating/push.md.\n")
 	}
 	if len(updated) > 0 {
 		out.Printf("They join by themselves. These files now list all nodes; update any copies:\n")

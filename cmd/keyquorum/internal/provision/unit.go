@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/keyquorum/keyquorum/internal/datadir"
@@ -47,12 +48,20 @@ func startUnit(ctx context.Context, unit string) error {
 	return systemctl(ctx, "enable", "--now", unit)
 }
 
-// reloadUnit makes a unit read its files again, if it runs.
-func reloadUnit(ctx context.Context, unit string) (running bool, err error) {
-	if !unitIsActive(ctx, unit) {
-		return false, nil
-	}
-	return true, systemctl(ctx, "reload", unit)
+// runsReplacedProgram reports whether a unit's process is from before an upgrade of the package. SIGHUP ends 0.1.0.
+func runsReplacedProgram(unit string) bool {
+	const program = "/usr/bin/keyquorum"
+	command := map[string]string{memberUnit: "serve", singleUnit: "start", gatewayUnit: "gateway"}[unit]
+	installed, err := os.Stat(packaged(program))
+	processes, _ := filepath.Glob(packaged("/proc/[0-9]*")) // only a malformed pattern is an error
+	return err == nil && slices.ContainsFunc(processes, func(process string) bool {
+		args, _ := os.ReadFile(filepath.Join(process, "cmdline")) // it may have ended
+		if !strings.HasPrefix(string(args), program+"\x00"+command+"\x00") {
+			return false
+		}
+		running, err := os.Stat(filepath.Join(process, "exe"))
+		return err == nil && !os.SameFile(running, installed)
+	})
 }
 
 // isRoot reports whether this process can control units. Tests replace it.
@@ -67,20 +76,28 @@ func (s steps) String() string { return strings.Join(s, "; ") }
 
 // reloadOrStart reloads a unit that runs. With start, it also enables and starts the unit.
 func (s *steps) reloadOrStart(ctx context.Context, unit string, start bool) error {
-	running, err := reloadUnit(ctx, unit)
-	if err == nil && start {
-		err = startUnit(ctx, unit)
+	running := unitIsActive(ctx, unit)
+	if start {
+		if err := startUnit(ctx, unit); err != nil {
+			return err
+		}
 	}
 	switch {
-	case err != nil:
-	case running:
-		s.add("reloaded %s", unit)
-	case start:
+	case !running && start:
 		s.add("started %s", unit)
-	default:
+	case !running:
 		s.add("the service %s does not run", unit)
+	case !runsReplacedProgram(unit):
+		if err := systemctl(ctx, "reload", unit); err != nil {
+			return err
+		}
+		s.add("reloaded %s", unit)
+	case unit == gatewayUnit:
+		s.add(`it runs the version from before the upgrade, so new addresses need "systemctl restart %s"`, unit)
+	default:
+		s.add("the node loads its files within 10 seconds")
 	}
-	return err
+	return nil
 }
 
 // empty moves a node's data aside. The owner of the folder with its settings can name any directory there, so the data
