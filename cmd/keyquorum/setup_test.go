@@ -124,7 +124,7 @@ func TestSetupForSeparateMachinesWritesCompleteSettings(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	sh := &shell{t: t}
 	out := sh.must(0, "setup", dir, "--node", "n1=n1.internal,10.0.0.1", "--node", "n2=[fd00::2]").out
-	wants(t, out, dir+"/n1  to n1.internal", dir+"/n2  to fd00::2", "keyquorum serve --config /etc/keyquorum/serve.yaml",
+	wants(t, out, dir+"/n1  to n1.internal", dir+"/n2  to fd00::2", " push "+dir+" --start",
 		"export KEYQUORUM_CONFIG="+dir+"/operator/client.yaml\n  "+os.Args[0]+" init --wait 60s")
 	for name, want := range map[string][]string{
 		"n1/serve.yaml": {

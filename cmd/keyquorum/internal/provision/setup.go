@@ -402,7 +402,11 @@ func (c *Setup) explain(out *cli.Printer, nodes []setupNode, updated []string) {
 			out.Printf("  %s serve --config %s\n", self, filepath.Join(c.folder(n.name), serveSettings))
 		}
 	} else {
-		out.Printf("Install the package on each node's machine. Then send the nodes their files through ssh, and start them:\n")
+		out.Printf("Each node's folder goes to its machine, which needs the package:\n")
+		for _, n := range nodes {
+			out.Printf("  %s  to %s\n", c.folder(n.name), n.hosts[0])
+		}
+		out.Printf("Send them through ssh, and start the nodes:\n")
 		out.Printf("  %s push %s --start\n", self, c.Dir)
 		out.Printf("Without ssh or the package, see docs/operating/push.md.\n")
 	}
