@@ -98,6 +98,9 @@ func (d *startDir) makeFolder(started bool) error {
 	if err != nil {
 		return fmt.Errorf("%w: install the package first, or name another folder than %s", err, d.Dir)
 	}
+	if err := os.Chmod(d.Dir, 0o711); err != nil { //nolint:gosec // as in the unit, so that applications can read ca.crt
+		return err
+	}
 	uid, _ := strconv.Atoi(service.Uid) // numbers, on a system that has root
 	gid, _ := strconv.Atoi(service.Gid)
 	for _, path := range slices.Concat(d.find("*/*"), d.find("*"), []string{d.Dir}) { // the folder last: till then it is root's alone
