@@ -68,6 +68,18 @@ func setValues(command string) map[string]string {
 	return values
 }
 
+// Without image.tag, the chart runs the image of its appVersion, which must know all of the chart's flags.
+func TestTheChartHasTheNewestVersion(t *testing.T) {
+	changelog, err := os.ReadFile(testkit.Root("CHANGELOG.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	newest := string(regexp.MustCompile(`\n## (\S+)`).FindSubmatch(changelog)[1])
+	if chart := readChartFile[map[string]string](t, "Chart.yaml"); chart["version"] != newest || chart["appVersion"] != newest {
+		t.Errorf("Chart.yaml has %v: set version and appVersion to %s", chart, newest)
+	}
+}
+
 func TestKubernetesPagesInstallTheImageThatTheyBuild(t *testing.T) {
 	defaultTag := readChartFile[map[string]string](t, "Chart.yaml")["appVersion"]
 	var built, pushed, installed string

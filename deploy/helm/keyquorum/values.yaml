@@ -89,13 +89,15 @@ gateway:
   grace: ""
   # Access rules, as in docs/guides/gateway-rules.md. The gateways apply changes without a restart.
   rules: []
-  # The roles in the gateways' certificate, if cert-manager creates it. With the flag --refresh, add refresher.
+  # The roles in the gateways' certificate, if cert-manager creates it. Add refresher for the flag --refresh, and
+  # revoker for /revoke.
   roles: [verifier]
   # A gateway fits its watches, connections and cache into the memory limit: see docs/reference/gateway.md.
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 256Mi}
   # An existing Secret with the password for /introspect, /revoke and /token. It becomes the flag --secret-file.
+  # After you change the password, restart the gateways.
   secret:
     name: ""
     key: password
