@@ -52,18 +52,18 @@ func (c *keyringInitCommand) Run(ctx context.Context, s *cli.Session) error {
 }
 
 type keyringDropCommand struct {
-	Keyring   string `arg:"" help:"The keyring's file."`
-	MasterKey uint32 `percall:"" placeholder:"ID" help:"The master key's id, as \"keyquorum keyring\" shows it."`
-	Unused    bool   `percall:"" help:"Drop all master keys that are older than the primary one. This is refused until the rotation is complete."`
+	Keyring   string  `arg:"" help:"The keyring's file."`
+	MasterKey *uint32 `percall:"" placeholder:"ID" help:"The master key's id, as \"keyquorum keyring\" shows it."`
+	Unused    bool    `percall:"" help:"Drop all master keys that are older than the primary one. This is refused until the rotation is complete."`
 
 	cli.Cluster
 }
 
 func (c *keyringDropCommand) Check() []string {
 	switch {
-	case c.MasterKey == 0 && !c.Unused:
+	case c.MasterKey == nil && !c.Unused:
 		return []string{"missing flags: --master-key or --unused"}
-	case c.MasterKey != 0 && c.Unused:
+	case c.MasterKey != nil && c.Unused:
 		return []string{"--unused: cannot be used together with --master-key"}
 	}
 	return nil
@@ -77,7 +77,7 @@ func (c *keyringDropCommand) Run(ctx context.Context, s *cli.Session) error {
 	ring, err := store.Load(ctx)
 	if err != nil {
 		return err
-	} else if !c.Unused && !ring.Has(c.MasterKey) {
+	} else if !c.Unused && !ring.Has(*c.MasterKey) {
 		return fmt.Errorf("%s: %w", c.Keyring, seal.ErrNoSuchKey)
 	}
 	status, err := c.Client.KeyringStatus(ctx)
@@ -93,12 +93,11 @@ func (c *keyringDropCommand) Run(ctx context.Context, s *cli.Session) error {
 	if primary == 0 {
 		return fmt.Errorf("%w: there is no primary master key", cli.ErrBadAnswer)
 	}
-	ids := []uint32{c.MasterKey}
-	if c.Unused {
-		if newestOf(ring) != primary || status.GetKeysToRewrap() > 0 {
-			return fmt.Errorf(`the rotation to master key %d is not complete, and nothing was dropped: see "keyquorum keyring %s", or add --wait to that`, newestOf(ring), c.Keyring)
-		}
-		ids = slices.DeleteFunc(ring.IDs(), func(id uint32) bool { return id == primary })
+	ids := slices.DeleteFunc(ring.IDs(), func(id uint32) bool { return id == primary })
+	if !c.Unused {
+		ids = []uint32{*c.MasterKey}
+	} else if newestOf(ring) != primary || status.GetKeysToRewrap() > 0 {
+		return fmt.Errorf(`the rotation to master key %d is not complete, and nothing was dropped: see "keyquorum keyring %s", or add --wait to that`, newestOf(ring), c.Keyring)
 	}
 	for _, id := range ids {
 		if err := c.drop(ctx, s, store, id, primary); err != nil {
