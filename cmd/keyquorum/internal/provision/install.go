@@ -81,14 +81,9 @@ func (c *Install) installNode(ctx context.Context, s *cli.Session, files bundle,
 	if err := checkMachine(files); err != nil {
 		return err
 	}
-	old := bundle{}
-	for _, name := range append([]string{pushedSettings}, nodeFiles...) {
-		text, err := plainfile.Read(packaged(nodeConfig, name), cli.MaxInput, nil)
-		if err == nil {
-			old[name] = text
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%w: move that file away, and run this again", err)
-		}
+	old, err := readInstalled()
+	if err != nil {
+		return err
 	}
 	sent := files[serveSettings]
 	edited := old[serveSettings] != nil && !bytes.Equal(old[serveSettings], sent) && !bytes.Equal(old[serveSettings], old[pushedSettings])
@@ -125,6 +120,20 @@ func (c *Install) installNode(ctx context.Context, s *cli.Session, files bundle,
 		done.add(`the new settings need "systemctl restart %s"`, memberUnit)
 	}
 	return done.reloadOrStart(ctx, memberUnit, c.Start)
+}
+
+// readInstalled returns the files that this machine has.
+func readInstalled() (bundle, error) {
+	old := bundle{}
+	for _, name := range append([]string{pushedSettings}, nodeFiles...) {
+		text, err := plainfile.Read(packaged(nodeConfig, name), cli.MaxInput, nil)
+		if err == nil {
+			old[name] = text
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("%w: move that file away, and run this again", err)
+		}
+	}
+	return old, nil
 }
 
 func checkMachine(files bundle) error {
