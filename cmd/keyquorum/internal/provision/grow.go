@@ -170,23 +170,28 @@ func (c *Grow) deliver(ctx context.Context, s *cli.Session, nodes, others []setu
 	if err := setup.Run(ctx, muted(s)); err != nil {
 		return err
 	}
-	start := Push{Dir: c.Dir, Start: true, Remote: c.Remote}
-	for _, n := range nodes {
-		start.Names = append(start.Names, n.name)
-	}
-	if len(nodes) > 0 { // no names would mean all nodes
-		if _, err := start.deliver(ctx, s); err != nil {
-			return err
+	push := func(p Push, nodes []setupNode) error {
+		for _, n := range nodes {
+			p.Names = append(p.Names, n.name)
 		}
-	}
-	results, err := (&Push{Dir: c.Dir, Remote: c.Remote}).deliver(ctx, muted(s))
-	for _, result := range results {
-		if (result.Host != "" || len(nodes) == 0) && !slices.Contains(start.Names, result.Name) {
-			result.print(s.Out)
+		if len(p.Names) == 0 { // which would mean all nodes
+			return nil
 		}
+		p.Dir, p.Remote = c.Dir, c.Remote
+		_, err := p.deliver(ctx, s)
+		return err
+	}
+	if err := push(Push{Start: true}, nodes); err != nil {
+		return err
+	}
+	// The earlier nodes' machines, and those with only a gateway, need not be up for the cluster to grow.
+	earlier := slices.DeleteFunc(c.folder.existingNodes(), func(n setupNode) bool { return slices.ContainsFunc(nodes, n.sameName) })
+	gateways, err := new(Push).gatewayHosts(&c.folder)
+	if err == nil {
+		err = push(Push{Gateway: gateways}, earlier)
 	}
 	if err != nil {
-		s.Warnf(`some gateways may not know the new nodes: run "%s push %s" when all machines can be reached`, cli.Invoked(), c.Dir)
+		s.Warnf("some gateways may not know the new nodes: %v", err)
 	}
 	return nil
 }
