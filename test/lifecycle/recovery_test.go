@@ -110,7 +110,7 @@ func (d *disaster) followRunbook(survivor *e2e.Node, apiTokenID string, keepSess
 	paths := strings.NewReplacer("dir data", "dir "+survivor.Dir, "--keyring keyring", "--keyring "+d.Keyring())
 	printed := completeBefore.FindStringSubmatch(d.sh(paths.Replace(backUp)))[1]
 	for _, n := range d.Nodes {
-		n.Empty()
+		d.sh("mv " + n.Dir + " " + n.Dir + ".old")
 		n.Start()
 	}
 	found := strings.Replace(steps[len(steps)-1], "--keep-all-api-tokens", "--keep-api-token "+apiTokenID, 1)
