@@ -51,11 +51,14 @@ func checkVolume(path string, info fs.FileInfo) error {
 }
 
 func checkOthers(path string, info fs.FileInfo) error {
-	if plainfile.Others(info)&2 != 0 {
-		return fmt.Errorf("%w: the mode %04o of %s lets other users write to it: chmod %s %[3]s",
-			ErrPermissions, info.Mode().Perm(), path, map[bool]string{true: "0700", false: "0600"}[info.IsDir()])
+	if plainfile.Others(info)&2 == 0 {
+		return nil
 	}
-	return nil
+	repair := fmt.Sprintf("chmod %s %s", map[bool]string{true: "0700", false: "0600"}[info.IsDir()], path)
+	if owner, _ := plainfile.Owner(info); owner == 0 && os.Geteuid() != 0 { // the mode alone would lock this process out
+		repair = fmt.Sprintf("chown %d %s && %s", os.Geteuid(), path, repair)
+	}
+	return fmt.Errorf("%w: the mode %04o of %s lets other users write to it: %s", ErrPermissions, info.Mode().Perm(), path, repair)
 }
 
 // checkFile checks that path is a regular file, and then the same as checkOwn.

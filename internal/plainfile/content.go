@@ -196,7 +196,7 @@ func checkDir(path string) error {
 		return err
 	}
 	owner, _ := Owner(info)
-	advice := fmt.Sprintf(`if everything in it is yours, run "chmod 700 %s"`, path)
+	advice := unlessShared(info, fmt.Sprintf(`if everything in it is yours, run "chmod 700 %s"`, path))
 	switch {
 	case !trusted(info):
 		advice = OwnerAdvice(path, owner)
@@ -322,7 +322,7 @@ func CloseToGroup(path string) bool {
 
 func private(path string, info fs.FileInfo, closed bool) error {
 	self := os.Geteuid()
-	owner, ok := Owner(info)
+	owner, _ := Owner(info)
 	if !trusted(info) {
 		return fmt.Errorf("%s belongs to user %d, not to this process's user %d or root, and so is %w: %s",
 			path, owner, self, ErrOpen, OwnerAdvice(path, owner))
@@ -330,12 +330,23 @@ func private(path string, info fs.FileInfo, closed bool) error {
 	if closed {
 		return nil
 	}
-	repair := "chmod 600 " + path
-	if forService(info) { // which reads it through its group
-		repair = "chmod 440 " + path
-	} else if ok && owner == 0 && self != 0 { // this process reads it through its group
-		repair = fmt.Sprintf("chgrp %d %s && chmod 440 %[2]s", os.Getegid(), path)
+	return fmt.Errorf("%s has mode %04o and is %w: %s (in a container, set that mode and group on the mount), "+
+		"and assume that its content has leaked", path, info.Mode().Perm(), ErrOpen, closingAdvice(path, info))
+}
+
+// closingAdvice says how to close a file to others, so that the service that needs it can still read it.
+func closingAdvice(path string, info fs.FileInfo) string {
+	run := func(format string, args ...any) string { return fmt.Sprintf("run %q", fmt.Sprintf(format, args...)) }
+	owner, ok := Owner(info)
+	top, _ := serviceFolder(path)
+	switch {
+	case !ok || owner != 0:
+	case forService(info), sharedByRoot(info) && info.Mode().Perm()&0o007 != 0:
+		return run("chmod 440 %s", path)
+	case os.Geteuid() != 0: // this process reads it through its group
+		return run("chgrp %d %s && chmod 440 %[2]s", os.Getegid(), path)
+	case top != "": // root has copied it into a service's folder
+		return run("chown --reference=%s %s && chmod 600 %[2]s", top, path)
 	}
-	return fmt.Errorf("%s has mode %04o and is %w: run %q (in a container, set that mode and group on the mount), "+
-		"and assume that its content has leaked", path, info.Mode().Perm(), ErrOpen, repair)
+	return unlessShared(info, run("chmod 600 %s", path))
 }

@@ -10,3 +10,6 @@ func UseService(t *testing.T, id int) {
 	userName = func(asked int) string { return map[int]string{id: "keyquorum"}[asked] }
 	groupName = userName
 }
+
+// AdviceFor is OwnerAdvice for a process of the user self.
+func AdviceFor(path string, owner, self int) string { return ownerAdvice(path, owner, self) }

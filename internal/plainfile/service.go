@@ -44,17 +44,39 @@ func forService(info fs.FileInfo) bool {
 	return ok && owner == 0 && os.Geteuid() == 0 && slices.Contains(services, groupName(group(info)))
 }
 
-// OwnerAdvice says what to do about a path that belongs to another user. It never tells root to take the path, because
-// a service of that user could then no longer start.
-func OwnerAdvice(path string, owner int) string {
+// OwnerAdvice says what to do about a path that belongs to another user. It never tells root to take the path, nor a user to
+// take one from a service, because that service could then no longer start. A service is never told to run as another user.
+func OwnerAdvice(path string, owner int) string { return ownerAdvice(path, owner, os.Geteuid()) }
+
+func ownerAdvice(path string, owner, self int) string {
+	isService := func(uid int) bool { return uid != 0 && slices.Contains(services, userName(uid)) }
+	take := fmt.Sprintf(`run "chown -R %d %s"`, self, path)
+	if isService(self) && !isService(owner) {
+		return "if it is meant for this service, " + take + " as root"
+	}
 	advice := fmt.Sprintf("run it as user %d", owner)
 	if name := userName(owner); name != "" {
 		advice += fmt.Sprintf(` ("sudo -u %s")`, name)
 	}
-	if self := os.Geteuid(); self != 0 {
-		advice += fmt.Sprintf(`; or, if this is a copy that user %d does not need, run "chown -R %d %s"`, owner, self, path)
+	if self != 0 && !isService(owner) {
+		advice += fmt.Sprintf("; or, if this is a copy that user %d does not need, %s", owner, take)
 	}
 	return advice
+}
+
+// sharedByRoot reports whether this process is root, and has given a group other than its own access to a file of root's. A
+// service under any name or number can depend on that, as in a container.
+func sharedByRoot(info fs.FileInfo) bool {
+	owner, ok := Owner(info)
+	return ok && owner == 0 && os.Geteuid() == 0 && group(info) != 0 && info.Mode().Perm()&0o040 != 0
+}
+
+// unlessShared returns advice that would lock out a file's group, with a condition if sharedByRoot holds.
+func unlessShared(info fs.FileInfo, advice string) string {
+	if !sharedByRoot(info) {
+		return advice
+	}
+	return fmt.Sprintf("if a service uses it through group %d, run this command as that service's user; otherwise, %s", group(info), advice)
 }
 
 // CheckNotService returns an error if root is about to run a node with a file or folder of a service.

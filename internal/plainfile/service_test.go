@@ -104,3 +104,49 @@ func TestRootReadsAServicesSecretsAndItsAdviceKeepsThemUsable(t *testing.T) {
 		}
 	}
 }
+
+func TestRootIsNotToldToLockAServiceOut(t *testing.T) {
+	inService, elsewhere := serviceDir(t), t.TempDir()
+	for _, c := range []struct {
+		dir    string
+		group  int
+		mode   os.FileMode
+		advice string
+	}{
+		{inService, 0, 0o644, `: run "chown --reference=` + inService + " "},
+		{elsewhere, 0, 0o644, `: run "chmod 600 `},
+		{elsewhere, stranger, 0o444, `: run "chmod 440 `},
+		{elsewhere, stranger, 0o440, ": if a service uses it through group 4242, run this command as that service's user; otherwise"},
+	} {
+		path := filepath.Join(c.dir, "key")
+		must(t, os.WriteFile(path, nil, 0o600))
+		must(t, os.Chown(path, 0, c.group))
+		must(t, os.Chmod(path, c.mode))
+		if _, err := plainfile.Read(path, 0, plainfile.PrivateToGroup); err == nil || !strings.Contains(err.Error(), c.advice) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+	must(t, os.Chown(elsewhere, 0, stranger))
+	must(t, os.Chmod(elsewhere, 0o770))
+	if err := plainfile.MakeDir(elsewhere); err == nil || !strings.Contains(err.Error(), "through group 4242") {
+		t.Errorf("a volume with an fsGroup: %v", err)
+	}
+}
+
+func TestNobodyIsToldToTakeAServicesFilesOrToRunItAsRoot(t *testing.T) {
+	plainfile.UseService(t, service)
+	for _, c := range []struct {
+		owner, self  int
+		take, become bool
+	}{
+		{owner: service, self: stranger, become: true},
+		{owner: stranger, self: 0, become: true},
+		{owner: 0, self: service, take: true},
+		{owner: 0, self: stranger, take: true, become: true},
+	} {
+		advice := plainfile.AdviceFor("data", c.owner, c.self)
+		if strings.Contains(advice, "chown") != c.take || strings.Contains(advice, "run it as") != c.become {
+			t.Errorf("%+v: %s", c, advice)
+		}
+	}
+}

@@ -49,7 +49,8 @@ func File(path string) *Store {
 	return &Store{"keyring " + path, path, func(context.Context) ([]byte, error) {
 		b, err := plainfile.Read(path, MaxText, plainfile.PrivateToGroup)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("there is no keyring at %s: copy the cluster's there, or make the first with \"keyquorum keyring init\": %w", path, err)
+			return nil, fmt.Errorf("there is no keyring at %s: copy the cluster's there; "+
+				"only for a new cluster, make one with \"keyquorum keyring init\": %w", path, err)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("the keyring: %w", err)

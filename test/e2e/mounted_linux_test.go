@@ -115,6 +115,16 @@ func TestANodeStartsOnWhatIsMounted(t *testing.T) {
 		t.Errorf("with a credential of systemd (LoadCredential):\n%s", log)
 	}
 
+	open := filepath.Join(dir, "open") // as an emptyDir without fsGroup
+	must(os.Mkdir(open, 0o700))
+	must(os.Chmod(open, 0o777))
+	refusal, _ := startMounted(t, keyquorum, keyring, open)
+	_, advice, _ := strings.Cut(refusal, "lets other users write to it: ")
+	must(exec.CommandContext(t.Context(), "sh", "-c", advice).Run())
+	if log, started := startMounted(t, keyquorum, keyring, open); !started {
+		t.Errorf("after the advice %q:\n%s", advice, log)
+	}
+
 	must(os.Chown(keyring, 0, container))
 	must(os.Chmod(keyring, 0o444))
 	log, started := startMounted(t, keyquorum, keyring, volume)
