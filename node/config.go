@@ -93,6 +93,8 @@ type Config struct {
 	Audit auditing.Store
 	// Disk measures the space for the stores; nil to keep no reserve.
 	Disk Disk
+	// Machine adds problems to the node's status; nil for none.
+	Machine Machine
 
 	Keyring *seal.Keyring
 	// KeyringProvider is where Keyring came from. Master keys that are added or dropped there are added to Keyring or dropped from

@@ -29,8 +29,9 @@ func (n *Node) problems() []*v1.Problem {
 // the restart of any member causes, as an alert counts these.
 func (n *Node) ownProblems() []*v1.Problem {
 	return slices.Concat(
-		n.keyringProblems(),
-		n.certificateProblems(),
+		n.startProblems(),
+		problem.Diverged.Each(n.divergence.Dispute()),
+		problem.RotationStuck.Each(n.watcher.Stalled()),
 		problem.DiskSpace.Each(n.space.Warnings()...),
 		problem.AuditFailing.Each(n.trail.Warnings()...),
 		problem.CertificateExpiring.Each(abridged(n.certificateWarnings(), "certificates")...),
@@ -46,6 +47,20 @@ func (n *Node) warnings() (messages []string) {
 		messages = append(messages, p.GetMessage())
 	}
 	return messages
+}
+
+// Machine knows what a node's next start would find.
+type Machine interface {
+	// StartProblems is given the problems with the keyring and the certificates that are in use, which it may change. It returns
+	// them with its own, and must not block.
+	StartProblems(keyring, certificates []*v1.Problem) []*v1.Problem
+}
+
+func (n *Node) startProblems() []*v1.Problem {
+	if n.cfg.Machine == nil {
+		return append(n.keyringProblems(), n.certificateProblems()...)
+	}
+	return n.cfg.Machine.StartProblems(n.keyringProblems(), n.certificateProblems())
 }
 
 func (n *Node) keyringProblems() []*v1.Problem {

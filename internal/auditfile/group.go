@@ -13,16 +13,23 @@ func (s *Store) protectDir() (err error) {
 	if s.o.Group == "" {
 		return os.Chmod(s.dir, 0o700) //nolint:gosec // a directory needs the execute bit
 	}
-	id := s.o.Group
-	if group, err := user.LookupGroup(id); err == nil {
+	if s.gid, err = GroupID(s.o.Group); err != nil {
+		return err
+	}
+	return s.share(s.dir, 0o750)
+}
+
+// GroupID returns the id of the group with a name or number.
+func GroupID(name string) (int, error) {
+	id := name
+	if group, err := user.LookupGroup(name); err == nil {
 		id = group.Gid
 	}
 	gid, err := strconv.ParseUint(id, 10, 31)
 	if err != nil {
-		return fmt.Errorf("audit-group: /etc/group has no group %q: create it, or give its number", s.o.Group)
+		return 0, fmt.Errorf("audit-group: /etc/group has no group %q: create it, or give its number", name)
 	}
-	s.gid = int(gid)
-	return s.share(s.dir, 0o750)
+	return int(gid), nil
 }
 
 // share gives a file to Options.Group, if there is one.

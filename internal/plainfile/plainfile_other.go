@@ -18,3 +18,6 @@ func group(fs.FileInfo) int { return -1 }
 func ownGroup(fs.FileInfo) bool { return false }
 
 func giveTo(*os.File, fs.FileInfo) error { return nil }
+
+// CheckWritable returns nil: only writing would tell here.
+func CheckWritable(string) error { return nil }

@@ -46,3 +46,9 @@ func giveTo(f *os.File, info fs.FileInfo) error {
 	}
 	return f.Chown(int(to.Uid), int(to.Gid))
 }
+
+// CheckWritable returns why this process cannot write to a file or folder, such as its mode or a read-only file system.
+func CheckWritable(path string) error {
+	const write = 2 // W_OK
+	return syscall.Access(path, write)
+}

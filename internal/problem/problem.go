@@ -4,6 +4,8 @@ package problem
 
 import (
 	"cmp"
+	"slices"
+	"strings"
 
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -32,6 +34,10 @@ const (
 	AuditMissing        Kind = "audit-missing"
 	KeyringUnreadable   Kind = "keyring-unreadable"
 	KeyringRefused      Kind = "keyring-refused"
+	RotationStuck       Kind = "rotation-stuck"
+	Diverged            Kind = "diverged"
+	SettingsUnusable    Kind = "settings-unusable"
+	DataUnusable        Kind = "data-unusable"
 	CertificateUnusable Kind = "certificate-unusable"
 	CertificateExpired  Kind = "certificate-expired"
 	CertificateExpiring Kind = "certificate-expiring"
@@ -64,6 +70,10 @@ var pages = map[Kind]string{
 	AuditMissing:        "runbooks/audit-incomplete.md",
 	KeyringUnreadable:   "runbooks/keyring-unusable.md",
 	KeyringRefused:      "runbooks/keyring-unusable.md",
+	RotationStuck:       "runbooks/rotation-stuck.md",
+	Diverged:            "runbooks/node-does-not-start.md#the-cluster-has-lost-writes",
+	SettingsUnusable:    "runbooks/node-does-not-start.md",
+	DataUnusable:        "runbooks/node-does-not-start.md",
 	CertificateUnusable: "runbooks/certificate-expired.md",
 	CertificateExpired:  "runbooks/certificate-expired.md",
 	CertificateExpiring: "runbooks/certificate-expired.md",
@@ -71,13 +81,16 @@ var pages = map[Kind]string{
 	Other:               "runbooks/README.md",
 }
 
+// blocking are the kinds with which a node may not start again.
+var blocking = []Kind{KeyringUnreadable, KeyringRefused, CertificateUnusable, CertificateExpired, SettingsUnusable, DataUnusable}
+
 // Runbook returns the URL of the page that says what to do. For a kind of a later release, that is the list of runbooks.
 func (k Kind) Runbook() string { return manual + cmp.Or(pages[k], pages[Other]) }
 
-// New returns a problem of this kind.
+// New returns a problem of this kind. A message of several lines, such as the errors of a program, becomes one line.
 func (k Kind) New(message string) *v1.Problem {
-	blocks := k == KeyringUnreadable || k == KeyringRefused || k == CertificateUnusable || k == CertificateExpired
-	return &v1.Problem{Kind: string(k), Message: message, Runbook: k.Runbook(), BlocksStart: blocks}
+	message = strings.ReplaceAll(message, "\n", "; ")
+	return &v1.Problem{Kind: string(k), Message: message, Runbook: k.Runbook(), BlocksStart: slices.Contains(blocking, k)}
 }
 
 // Each returns a problem of this kind for each message that is not empty.

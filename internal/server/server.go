@@ -66,6 +66,8 @@ type Config struct {
 	// Conns gets all connections of the member except gossip, if it is not nil. Closing it cuts the member off, as if its process was
 	// killed.
 	Conns *conns.Set
+	// Source has the settings of the next start; nil if they cannot change.
+	Source Source
 }
 
 // Server is a node with its disk and its sockets.
@@ -81,6 +83,7 @@ type Server struct {
 	gossip *gossip.Gossip
 	dir    *datadir.Dir
 	store  *datadir.Store
+	next   nextStart
 	// release undoes what Open did, in reverse order.
 	release []func() error
 }
@@ -95,7 +98,8 @@ func Open(cfg Config) (s *Server, err error) {
 		}
 	}()
 	n := &cfg.Node
-	n.Settings = cfg.Settings.Settings
+	s.next.source, s.next.running, s.next.log = cfg.Source, cfg.Settings, n.Logger
+	n.Settings, n.Machine = cfg.Settings.Settings, &s.next
 	n.AllowHost = slices.Concat(cfg.AllowHost, []string{cfg.Listen, cfg.ProbeListen})
 	if n.Mono == nil {
 		n.Mono = monotonic()
@@ -127,7 +131,7 @@ func (s *Server) close() error {
 
 func (s *Server) openCerts(cfg *Config) (err error) {
 	if cfg.TLSCert != "" {
-		s.Certs, err = certs.Open(certs.Files{Certificate: cfg.TLSCert, Key: cfg.TLSKey, CA: cfg.TLSCA}, certs.Options{Logger: cfg.Node.Logger})
+		s.Certs, err = certs.Open(cfg.files(), certs.Options{Logger: cfg.Node.Logger})
 	}
 	cfg.Node.Certs = s.Certs
 	return err
@@ -268,6 +272,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer stop()
 	var all errgroup.Group
 	all.Go(func() error { return s.gossip.Run(work) })
+	all.Go(func() error { s.keepChecking(work); return nil })
 	if s.Certs != nil {
 		all.Go(func() error { return s.Certs.Run(work) })
 	}

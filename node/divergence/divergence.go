@@ -44,6 +44,8 @@ type Monitor struct {
 	// position is the newest one at which another node's digest differed from this node's.
 	position atomic.Uint64
 	differs  chan struct{}
+	// disputed is when a poll last found no majority; nil if none has.
+	disputed atomic.Pointer[time.Time]
 }
 
 // New makes a Monitor. Run must follow.
@@ -76,6 +78,17 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 }
 
+const dispute = "the states of the members differ, and no majority of the voters agrees: until one does, only nodes that agree with the leader " +
+	"verify tokens. If this goes on, remove each member that is not ready, empty its data directory, and let it join again"
+
+// Dispute says what to do while states differ and no majority decides which is right. Otherwise it returns "".
+func (m *Monitor) Dispute() string {
+	if at := m.disputed.Load(); at != nil && time.Since(*at) < 2*(Pause+timeout) { // polls repeat as long as states differ
+		return dispute
+	}
+	return ""
+}
+
 // poll asks all voters for their digest at a position, and ends this node if a majority has another one.
 func (m *Monitor) poll(ctx context.Context, position uint64) {
 	mine := m.cfg.Digest(position)
@@ -94,8 +107,8 @@ func (m *Monitor) poll(ctx context.Context, position uint64) {
 	}
 	switch majority := len(voters)/2 + 1; {
 	case votes[most] < majority:
-		log.Error("the states of the members differ, and no majority of the voters agrees: until one does, only nodes that agree with the leader " +
-			"verify tokens. If this goes on, remove each member that is not ready, empty its data directory, and let it join again")
+		m.disputed.Store(new(time.Now()))
+		log.Error(dispute)
 	case most == mine:
 		log.Warn("another node's state differs from that of the majority: that node should exit by itself")
 	default:

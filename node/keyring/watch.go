@@ -30,6 +30,8 @@ type Watcher struct {
 	unreachable, refused atomic.Bool
 	// fault points to the result of the last reload; nil before the first.
 	fault atomic.Pointer[error]
+	// seen is the stage of the rotation at the last reload; nil before the first.
+	seen atomic.Pointer[stageSince]
 }
 
 // loadTimeout bounds one call of the provider.
@@ -82,6 +84,7 @@ func (w *Watcher) Reload(ctx context.Context) error {
 		w.refused.Store(err != nil)
 	}
 	w.fault.Store(&err)
+	w.noteStage()
 	switch {
 	case err != nil && err.Error() != w.logged:
 		w.logged = err.Error()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/fault"
+	"github.com/keyquorum/keyquorum/internal/problem"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/cluster"
 )
@@ -86,5 +87,13 @@ func TestWithoutAMajorityOnlyTheLeadersStateCounts(t *testing.T) {
 				t.Errorf("%s, whose state is not the leader's, answers %v", m.Host, res)
 			}
 		}
+		if got := having(t, c, problem.Diverged); got != 3 {
+			t.Errorf("%d members report that their states differ", got)
+		}
+		for _, m := range c.Followers() {
+			c.Kill(m)
+			c.Restart(m) // its log is correct
+		}
+		c.Await("the reports to end", func() bool { return having(t, c, problem.Diverged) == 0 })
 	})
 }

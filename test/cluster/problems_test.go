@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keyquorum/keyquorum/internal/problem"
 	"github.com/keyquorum/keyquorum/internal/seal"
@@ -66,5 +67,53 @@ func TestANodeReportsAMemberThatItCannotReach(t *testing.T) {
 		}
 		c.Restart(m)
 		c.Await("the end of the report", func() bool { return !missed() })
+	})
+}
+
+// having returns how many running members report a problem of a kind.
+func having(t *testing.T, c *cluster.Cluster, kind problem.Kind) (n int) {
+	t.Helper()
+	for _, m := range c.Running() {
+		if slices.ContainsFunc(reportedBy(t, m).GetProblems(), kind.Is) {
+			n++
+		}
+	}
+	return n
+}
+
+func TestARotationThatWaitsForTheLeaderIsReported(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c := cluster.New(t, 3, cluster.Options{})
+		c.Leader().MustIssue(t, "ada", time.Hour)
+		next, _, added := rotated(t, c.Keyring)
+		giveAll(c, next)
+		c.Leader().GiveKeyring(c.Keyring)
+		after := func(d time.Duration, want int) {
+			t.Helper()
+			time.Sleep(d) // virtual
+			if got := having(t, c, problem.RotationStuck); got != want {
+				t.Errorf("%d members report it, want %d", got, want)
+			}
+		}
+		after(30*time.Second, 0)
+		after(40*time.Second, 2)
+		giveAll(c, next)
+		awaitPrimary(c, added)
+		after(0, 0)
+		after(70*time.Second, 0)
+	})
+}
+
+func TestAKeyThatCannotBeEncryptedAgainIsReported(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c := cluster.New(t, 1, cluster.Options{})
+		c.Leader().MustIssue(t, "damaged", time.Hour)
+		damage(t, c.Leader(), 1)
+		next, _, _ := rotated(t, c.Keyring)
+		giveAll(c, next)
+		time.Sleep(70 * time.Second) // virtual
+		if having(t, c, problem.RotationStuck) != 1 {
+			t.Errorf("the problems are %v", reportedBy(t, c.Leader()).GetProblems())
+		}
 	})
 }

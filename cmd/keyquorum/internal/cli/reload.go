@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -70,6 +72,18 @@ func (s *Session) ReloadAddresses(results Reloaded, use func(addresses []string)
 		err = fmt.Errorf("%s: %w", v.where, err)
 	}
 	results[addrFlag] = err
+}
+
+// ParseAgain returns the running command as its next start would get it, with the settings file as it is now. It prints nothing.
+// Without a settings file, the command is nil.
+func (s *Session) ParseAgain() (Command, error) {
+	if s.settings.path == "" {
+		return nil, nil
+	}
+	quiet := NewSession(nil, io.Discard, io.Discard, s.Env)
+	quiet.Env = s.settings.env
+	_, command, err := quiet.Parse(reflect.New(s.grammar).Interface(), s.settings.args)
+	return command, err
 }
 
 // reread returns the settings with the file as it is now.

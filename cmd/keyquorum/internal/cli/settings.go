@@ -21,6 +21,7 @@ const (
 // It collects all errors, whereas kong would stop at the first one.
 type settings struct {
 	env   func(string) (string, bool)
+	args  []string
 	names flagNames
 	file  map[string]given
 	path  string // of the settings file; empty if there is none
@@ -57,7 +58,7 @@ func envName(flag string) string {
 
 // apply sets and checks the fields of the selected command.
 func (s *settings) apply(kctx *kong.Context) error {
-	s.traced = true
+	s.traced, s.args = true, kctx.Args
 	if kctx.Error != nil {
 		s.faults = append(s.faults, kctx.Error.Error())
 	}

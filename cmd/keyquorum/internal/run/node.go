@@ -24,6 +24,7 @@ func Server(ctx context.Context, s *cli.Session, m *server.Server, log *slog.Log
 				results["certificates"] = m.Certs.Reload(ctx)
 			}
 			results["keyring"] = m.ReloadKeyring(ctx)
+			m.CheckNextStart(ctx)
 			return results
 		})
 		return nil

@@ -128,7 +128,7 @@ func (c *Serve) Open(ctx context.Context, s *cli.Session, log *slog.Logger) (*se
 	if err := c.resolveDataDir(s); err != nil {
 		return nil, err
 	}
-	config := server.Config{Settings: c.Settings, Node: node.Config{
+	config := server.Config{Settings: c.Settings, Source: settingsFile{s, c}, Node: node.Config{
 		Version: s.Version, Keyring: keyring, KeyringProvider: store, MaxConns: maxConns(log),
 		Timing: map[string]timing.Timing{"lan": timing.LAN(), "wan": timing.WAN()}[c.Timing], Logger: log,
 	}}
