@@ -45,6 +45,12 @@ func TestStatusIsNotHealthyIfNodesWouldNotStart(t *testing.T) {
 	all[1].Problems, all[2].Problems = problem.KeyringUnreadable.Each("gone"), problem.KeyringUnreadable.Each("gone")
 	out := wantStatus(t, atFirst(t, all), 1, "DO NOT RESTART n2 and n3", "other [n1]", "keyring-unreadable [n2 n3]")
 	wants(t, out, "WARNING: n2 and n3: gone")
+
+	all = fakeVoters(t, 3)
+	all[1].Problems = problem.KeyringUnreadable.Each("gone")
+	emptyDisk(all[0])
+	wantStatus(t, at(t, all[2].GetNode().GetRpcAddress()), 1, "bring back n1. DO NOT RESTART n2",
+		"too-few-voters []", "data-lost [n1]", "keyring-unreadable [n2]")
 }
 
 // emptyDisk makes a fake voter look like a node on an empty disk.
@@ -91,6 +97,9 @@ func TestStatusThroughAForwardedPort(t *testing.T) {
 	}
 	all[2].Problems = problem.DiskSpace.Each("filling up")
 	wants(t, wantStatus(t, sh, 0, "healthy: ", "disk-space [n3]"), "as this machine got no answer: n2 and n3")
+
+	all[0].MemberAnswers[0].Status, all[0].MemberAnswers[0].Error = nil, "its certificate\nhas expired"
+	wantStatus(t, sh, 1, "no route; nor does it answer n1: its certificate; has expired", "too-few-voters []", "member-down [n2]", "disk-space [n3]")
 }
 
 func TestStatusDoesNotBlameClocksThatCouldNotBeCompared(t *testing.T) {

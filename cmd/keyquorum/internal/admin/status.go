@@ -45,7 +45,11 @@ func (c *Status) Run(ctx context.Context, s *cli.Session) error {
 		if advice := all.GetUpgradeAdvice(); advice != "" {
 			out.Paragraph("UPGRADE: %s", advice)
 		}
-		if res.GetNode().GetNodeId() != first.GetNode().GetNodeId() {
+		switch {
+		case res.GetNode().GetNodeId() == first.GetNode().GetNodeId():
+		case isEmpty(first): // its own reason suggests to found a cluster
+			out.Paragraph("%s was asked first, and has no data of this cluster", first.GetNode().GetName())
+		default:
 			out.Paragraph("%s was asked first, and is not ready: %s", first.GetNode().GetName(), first.GetNotReadyBecause())
 		}
 		out.Printf("\n")
@@ -77,15 +81,18 @@ func printStatus(out *cli.Printer, res *v1.StatusResponse) {
 	now := "unknown to this node"
 	if res.GetClock().GetKnown() {
 		now = cli.Stamp(res.GetClock().GetTime())
-	} else if res.GetClusterId() == "" {
+	} else if isEmpty(res) {
 		now = "unknown until this node is in a cluster"
 	}
-	format := ""
+	cluster, format := "not founded yet", ""
+	if res.GetAwaitedVoters() > 0 || res.GetCatchingUp() {
+		cluster = "unknown until this node has heard from a leader"
+	}
 	if res.GetClusterId() != "" {
 		format = strconv.Itoa(max(1, int(res.GetFormat())))
 	}
 	out.Fields(cli.Fields{
-		{"cluster", cmp.Or(res.GetClusterId(), "not founded yet")},
+		{"cluster", cmp.Or(res.GetClusterId(), cluster)},
 		{"leader", cmp.Or(NameOf(res.GetMembers(), res.GetLeaderId()), "unknown to this node")},
 		{"term", strconv.FormatUint(res.GetTerm(), 10)},
 		{"revision", strconv.FormatUint(res.GetRevision(), 10)},

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,6 +28,8 @@ type MemberStatus struct {
 	other *v1.StatusResponse
 	// err is why this machine got no answer. Status may then have come through another node.
 	err error
+	// relayErr says why the other node got no answer either, unless the reason is the same.
+	relayErr string
 }
 
 // note takes the answer from the member's address, which may be nil.
@@ -90,8 +94,12 @@ func askThroughNode(ctx context.Context, c *cli.Cluster, rows []MemberStatus) {
 			rows[i].Status = res
 		}
 		for _, a := range res.GetMemberAnswers() {
-			if a.GetAddress() == r.Member.GetRpcAddress() {
-				rows[i].note(a.GetStatus())
+			if a.GetAddress() != r.Member.GetRpcAddress() {
+				continue
+			}
+			rows[i].note(a.GetStatus())
+			if a.GetError() != "" && !strings.Contains(a.GetError(), fmt.Sprint(cli.Plain(r.err))) {
+				rows[i].relayErr = fmt.Sprintf("; nor does it answer %s: %s", res.GetNode().GetName(), a.GetError())
 			}
 		}
 	}

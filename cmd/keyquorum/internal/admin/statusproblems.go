@@ -46,7 +46,7 @@ func (r MemberStatus) trouble() []*v1.Problem {
 	case r.other != nil:
 		return problem.MemberDown.Each(fmt.Sprintf("is not at %s: a different node, %q, answers there", address, r.other.GetNode().GetName()))
 	case r.Status == nil && r.err != nil:
-		return problem.MemberDown.Each(fmt.Sprintf("does not answer at %s: %v", address, cli.Plain(r.err)))
+		return problem.MemberDown.Each(fmt.Sprintf("does not answer at %s: %v%s", address, cli.Plain(r.err), r.relayErr))
 	case r.Status == nil:
 		return problem.MemberDown.Each("does not answer at " + address)
 	case r.Status.GetNotReadyBecause() != "":

@@ -36,7 +36,16 @@ func verdictOf(asked *v1.StatusResponse, rows []MemberStatus) verdict {
 		return verdict{problem.NoCluster, "NO CLUSTER: this node is not in a cluster yet", cli.ErrNo}
 	}
 	t := tallyOf(rows)
-	return cmp.Or(outage(asked, t), weakness(asked, rows, t), healthy(asked, t))
+	v := cmp.Or(outage(asked, t), weakness(asked, rows, t))
+	if len(t.blocked) == 0 {
+		return cmp.Or(v, healthy(asked, t))
+	}
+	if v.text != "" { // a restart is the first thing that an operator would try
+		v.text += ". "
+	}
+	v.text += "DO NOT RESTART " + cli.Both(t.blocked) + ", which may not start again: repair what the warnings name"
+	v.state = cmp.Or(v.state, cli.ErrNo)
+	return v
 }
 
 // awaited says what a node is waiting for that has restarted, and does not know the members yet.
@@ -48,7 +57,7 @@ func awaited(asked *v1.StatusResponse) string {
 			empty = append(empty, cli.Clean(a.GetStatus().GetNode().GetName()))
 		}
 	}
-	if len(empty) > 0 {
+	if slices.Sort(empty); len(empty) > 0 {
 		return fmt.Sprintf("this node has its data, but %d of the %d voters are needed, and %s: start the voters that have their data. "+
 			"If there are too few, recover the cluster", voters/2+1, voters, runEmpty(empty))
 	}
@@ -114,8 +123,6 @@ func weakness(asked *v1.StatusResponse, rows []MemberStatus, t tally) verdict {
 		return verdict{"", cli.Both(t.unready) + cli.Plural(len(t.unready), " needs", " need") + " attention: see below", cli.ErrNo}
 	case len(refusalsOf(rows)) > 0: // a member that is still joining
 		return verdict{problem.WritesRefused, "WRITES ARE REFUSED by " + refusalsOf(rows)[0], cli.ErrNo}
-	case len(t.blocked) > 0:
-		return verdict{"", "DO NOT RESTART " + cli.Both(t.blocked) + ", which may not start again: repair what the warnings name", cli.ErrNo}
 	}
 	return verdict{}
 }
