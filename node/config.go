@@ -93,7 +93,7 @@ type Config struct {
 	Audit auditing.Store
 	// Disk measures the space for the stores; nil to keep no reserve.
 	Disk Disk
-	// Machine adds problems to the node's status; nil for none.
+	// Machine tells the node's status what would stop the next start; nil if nothing is checked.
 	Machine Machine
 
 	Keyring *seal.Keyring

@@ -51,16 +51,39 @@ func (n *Node) warnings() (messages []string) {
 
 // Machine knows what a node's next start would find.
 type Machine interface {
-	// StartProblems is given the problems with the keyring and the certificates that are in use, which it may change. It returns
-	// them with its own, and must not block.
-	StartProblems(keyring, certificates []*v1.Problem) []*v1.Problem
+	// NextStart must not block.
+	NextStart() NextStart
 }
 
+// NextStart is what a node's next start would find. The zero value says that nothing has changed.
+type NextStart struct {
+	// Settings and Data say why it would refuse the settings, or the data directory.
+	Settings, Data error
+	// NewKeyring and NewCerts are set if it gets valid ones by other settings, so that it does not need those in use.
+	NewKeyring, NewCerts bool
+}
+
+// startProblems returns the problems with the files that a start needs.
 func (n *Node) startProblems() []*v1.Problem {
-	if n.cfg.Machine == nil {
-		return append(n.keyringProblems(), n.certificateProblems()...)
+	var next NextStart
+	if n.cfg.Machine != nil {
+		next = n.cfg.Machine.NextStart()
 	}
-	return n.cfg.Machine.StartProblems(n.keyringProblems(), n.certificateProblems())
+	keyring, certificates := n.keyringProblems(), n.certificateProblems()
+	for _, p := range keyring {
+		p.BlocksStart = !next.NewKeyring
+	}
+	for _, p := range certificates {
+		p.BlocksStart = !next.NewCerts
+	}
+	all := slices.Concat(keyring, certificates)
+	if next.Settings != nil {
+		all = append(all, problem.SettingsUnusable.New("the settings file has changed, and a start would not work: "+next.Settings.Error()))
+	}
+	if next.Data != nil {
+		all = append(all, problem.DataUnusable.New(next.Data.Error()))
+	}
+	return all
 }
 
 func (n *Node) keyringProblems() []*v1.Problem {

@@ -17,10 +17,9 @@ import (
 	"github.com/keyquorum/keyquorum/internal/auditfile"
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/pace"
-	"github.com/keyquorum/keyquorum/internal/problem"
 	"github.com/keyquorum/keyquorum/internal/seal"
+	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/keyring"
-	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // checkInterval is how often a server checks whether it would start again.
@@ -40,28 +39,10 @@ type nextStart struct {
 	log     *slog.Logger
 
 	mu    sync.Mutex // held during a check
-	found atomic.Pointer[findings]
+	found atomic.Pointer[node.NextStart]
 }
 
-// findings are the result of one check.
-type findings struct {
-	problems []*v1.Problem
-	// newKeyring and newCerts are set if the next start gets valid ones by other settings, so that it does not need those in use.
-	newKeyring, newCerts bool
-}
-
-func (n *nextStart) last() *findings { return cmp.Or(n.found.Load(), &findings{}) }
-
-func (n *nextStart) StartProblems(keyring, certificates []*v1.Problem) []*v1.Problem {
-	found := n.last()
-	for _, p := range keyring {
-		p.BlocksStart = !found.newKeyring
-	}
-	for _, p := range certificates {
-		p.BlocksStart = !found.newCerts
-	}
-	return slices.Concat(keyring, certificates, found.problems)
-}
+func (n *nextStart) NextStart() node.NextStart { return *cmp.Or(n.found.Load(), &node.NextStart{}) }
 
 func (s *Server) keepChecking(ctx context.Context) {
 	for range pace.Every(ctx, checkInterval) {
@@ -74,32 +55,25 @@ func (s *Server) keepChecking(ctx context.Context) {
 func (s *Server) CheckNextStart(ctx context.Context) {
 	s.next.mu.Lock()
 	defer s.next.mu.Unlock()
-	found, err := s.checkSettings(ctx)
-	if err != nil {
-		found.problems = problem.SettingsUnusable.Each("the settings file has changed, and a start would not work: " + err.Error())
-	}
-	if err := s.dir.Recheck(); err != nil {
-		found.problems = append(found.problems, problem.DataUnusable.New(err.Error()))
-	}
+	found, before := s.checkSettings(ctx), s.next.NextStart()
+	found.Data = s.dir.Recheck()
 	if ctx.Err() != nil {
 		return
 	}
-	for _, p := range found.problems {
-		if !slices.ContainsFunc(s.next.last().problems, func(known *v1.Problem) bool { return known.GetMessage() == p.GetMessage() }) {
-			s.next.log.ErrorContext(ctx, "do not restart this node: it may not start again", "error", p.GetMessage())
-		}
+	if err := errors.Join(found.Settings, found.Data); err != nil && err.Error() != fmt.Sprint(errors.Join(before.Settings, before.Data)) {
+		s.next.log.ErrorContext(ctx, "do not restart this node: it may not start again", "error", err)
 	}
 	s.next.found.Store(&found)
 }
 
 // checkSettings checks what the settings name, where that differs from this start.
-func (s *Server) checkSettings(ctx context.Context) (findings, error) {
+func (s *Server) checkSettings(ctx context.Context) node.NextStart {
 	if s.next.source == nil {
-		return findings{}, nil
+		return node.NextStart{}
 	}
 	next, ring, err := s.next.source.Next(ctx)
 	if err != nil {
-		return findings{}, err
+		return node.NextStart{Settings: err}
 	}
 	was := s.next.running
 	newCerts := next.files() != was.files() || next.Name != was.Name || !slices.Equal(next.hosts(), was.hosts())
@@ -107,7 +81,7 @@ func (s *Server) checkSettings(ctx context.Context) (findings, error) {
 	if err == nil && newCerts {
 		err = checkCertificate(next)
 	}
-	return findings{newKeyring: err == nil && ring != nil, newCerts: err == nil && newCerts}, err
+	return node.NextStart{Settings: err, NewKeyring: err == nil && ring != nil, NewCerts: err == nil && newCerts}
 }
 
 // checkKeyring returns an error if ring is neither nil nor the cluster's.
