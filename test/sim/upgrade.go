@@ -9,8 +9,9 @@ import (
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
-// beginsOld reports whether the cluster is founded in an older format. That is so in every third world.
-func (w *World) beginsOld() bool { return w.seed%3 == 0 }
+// beginsOld reports whether the cluster is founded in an older format. That is so in every third world, unless it
+// is run for the fault Greedy: that has to lower the budget, which needs the newest format.
+func (w *World) beginsOld() bool { return w.seed%3 == 0 && !w.opts.asks(Greedy) }
 
 // maxFormat returns the newest format that a process reads. In a world that begins old, the founder reads only
 // format 1, or in half of them the one before the newest, until a fault restarts it.
