@@ -65,13 +65,14 @@ func TestConsoleFindsAUserBehindOtherLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	for i := range 1100 { // two records each
+	logins := testkit.ByLevel(200, 1100, 1100) // more than the first step of a search
+	for i := range logins { // two records each
 		if _, err := api.Issue(t.Context(), &v1.IssueRequest{User: fmt.Sprint("user", i)}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	u := openConsole(t, "--addr", node)
-	u.await("audit", "TOKEN_ISSUED user1099")
+	u.await("audit", fmt.Sprint("TOKEN_ISSUED user", logins-1))
 	wants(t, u.get("user?name=ada"), "REVOKED ada", "KEY_MADE ada")
 	wants(t, u.post("token", url.Values{"token": {raw}}), "What may have ended it", "REVOKED ada")
 }

@@ -15,6 +15,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
@@ -103,10 +104,15 @@ func TestNoPageOfTheConsoleReadsInProportionToTheCluster(t *testing.T) {
 		{"audit?user=ada", "No match in records 999,950,001 to 1,000,000,000. Older records", 400, 50_000},
 		{"audit?until=1970-01-02", "Searched 86,350 to 86,399", 32, 280},
 	} {
-		wants(t, u.get(c.path), c.want)
-		if calls, items := n.calls.Swap(0), n.items.Swap(0); calls > c.calls || items > c.items {
-			t.Errorf("%s read %d items in %d calls, want at most %d in %d", c.path, items, calls, c.items, c.calls)
-		}
+		t.Run(c.path, func(t *testing.T) {
+			if c.items > 1000 {
+				testkit.Full(t)
+			}
+			wants(t, u.get(c.path), c.want)
+			if calls, items := n.calls.Swap(0), n.items.Swap(0); calls > c.calls || items > c.items {
+				t.Errorf("it read %d items in %d calls, want at most %d in %d", items, calls, c.items, c.calls)
+			}
+		})
 	}
 }
 

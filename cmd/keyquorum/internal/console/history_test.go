@@ -33,7 +33,7 @@ func TestRestartsAndGapsAreNoBursts(t *testing.T) {
 		map[string]uint64{"a": 100, "b": 9000},
 		map[string]uint64{"a": 101, "b": 9003},
 	)
-	verdicts := plotsOf(samples, now, nil)[1]
+	verdicts := plotsOf(samples, now, nil)[3]
 	l := verdicts.Lines[0]
 	if l.Total != 14+2+4 || verdicts.Top != "10" || strings.Count(l.Path, "M") != 2 {
 		t.Errorf("%d verdicts, up to %s a second, in the path %s", l.Total, verdicts.Top, l.Path)
@@ -46,7 +46,7 @@ func TestSamplesAreBounded(t *testing.T) {
 		all = append(all, map[string]uint64{"a": 6 * i})
 	}
 	samples, now := polls(all...)
-	verdicts := plotsOf(samples, now, nil)[1]
+	verdicts := plotsOf(samples, now, nil)[3]
 	if len(samples) != maxSamples || verdicts.Span != "15 min" || verdicts.Recent != "3" {
 		t.Errorf("%d samples over %s, at %s a second", len(samples), verdicts.Span, verdicts.Recent)
 	}
@@ -72,7 +72,8 @@ func TestErrorsLatencyAndLogoutsArePlotted(t *testing.T) {
 	samples, now, nodes := busy()
 	plotsOf(samples, now, nodes) // it must not change the samples
 	var got []string
-	for _, p := range plotsOf(samples, now, nodes)[2:5] {
+	all := plotsOf(samples, now, nodes)
+	for _, p := range []plot{all[4], all[1], all[2]} {
 		got = append(got, p.Title, p.Recent, p.Top)
 		for _, l := range p.Lines {
 			got = append(got, l.Figure)
@@ -100,10 +101,10 @@ func TestSteadyErrorsAreWarningsWithRunbooks(t *testing.T) {
 func TestOldNodesDoNotLookFreeOfErrors(t *testing.T) {
 	samples, now, nodes := busy()
 	old := Node{Member: &v1.Member{Name: "n2"}, activity: new(v1.ActivityResponse)}
-	if p := plotsOf(samples, now, append(nodes, old))[3]; len(p.Lines) == 0 || strings.Join(p.Uncounted, "") != "n2" {
+	if p := plotsOf(samples, now, append(nodes, old))[1]; len(p.Lines) == 0 || strings.Join(p.Uncounted, "") != "n2" {
 		t.Errorf("with one old node, the plot is %+v", p)
 	}
-	if p := plotsOf(samples, now, []Node{old})[3]; len(p.Lines) != 0 || len(p.Uncounted) != 1 {
+	if p := plotsOf(samples, now, []Node{old})[1]; len(p.Lines) != 0 || len(p.Uncounted) != 1 {
 		t.Errorf("with only old nodes, the plot is %+v", p)
 	}
 }

@@ -84,7 +84,7 @@ func (m *monitor) poll(ctx context.Context) {
 	s := newSnapshot(m.cfg, all, m.members)
 	s.polled = time.Now()
 	s.samples = m.history.add(s.polled, s.nodes)
-	s.health.Warnings = append(s.health.Warnings, errorWarnings(s.samples, s.polled)...)
+	s.health.Warnings = append(errorWarnings(s.samples, s.polled), s.health.Warnings...)
 	m.learnTokenNames(ctx, bestOf(all))
 	s.tokenNames = m.tokenNames
 	m.current.Store(s)

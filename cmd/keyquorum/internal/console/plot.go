@@ -56,11 +56,6 @@ func plotsOf(samples []sample, now time.Time, nodes []Node) []plot {
 			{Name: "issued", Class: "second", counter: issued},
 			{Name: "refreshes", Class: "third", counter: refreshes},
 		}},
-		// Caches keep valid tokens from the nodes, so a high share of invalid ones is no sign of trouble.
-		{Title: "Verified by nodes", Hint: "Warm caches answer most valid tokens, which are not counted here.", Lines: []line{
-			{Name: "valid", Class: "first", counter: valid}, {Name: "invalid", Class: "unknown", counter: invalid},
-		}},
-		{Title: "Logouts", Uncounted: old, Lines: []line{{Name: "logouts", Class: "first", counter: logouts}}},
 		{Title: "Errors", Hint: "Failed: a node could not serve it. Refused: the caller's fault.", Uncounted: old, Lines: []line{
 			{Name: "failed", Class: "bad", counter: failed}, {Name: "refused", Class: "warning", counter: refused},
 		}},
@@ -69,6 +64,11 @@ func plotsOf(samples []sample, now time.Time, nodes []Node) []plot {
 			{Name: "issue", Class: "second", counter: issueTimes},
 			{Name: "logout", Class: "third", counter: logoutTimes},
 		}},
+		// Caches keep valid tokens from the nodes, so a high share of invalid ones is no sign of trouble.
+		{Title: "Verified by nodes", Hint: "Warm caches answer most valid tokens, which are not counted here.", Lines: []line{
+			{Name: "valid", Class: "first", counter: valid}, {Name: "invalid", Class: "unknown", counter: invalid},
+		}},
+		{Title: "Logouts", Uncounted: old, Lines: []line{{Name: "logouts", Class: "first", counter: logouts}}},
 		{Title: "Key rotations", Lines: []line{
 			{Name: "at expiry", Class: "first", counter: rotations},
 			{Name: "on demand", Class: "second", counter: requestedRotations},
