@@ -35,11 +35,12 @@ func TestConsoleShowsAClusterAtWork(t *testing.T) {
 
 	b := browser.open(browser.profile())
 	b.screen(1200, "light")
-	b.do(chromedp.EmulateViewport(1200, 800, chromedp.EmulateScale(1.5)))
 	b.visit(link)
 	for _, text := range []string{"Writes survive the loss of any 1 of the 3 voters", "eu-west", "up to date"} {
 		b.sees(text)
 	}
+	height := get(b, chromedp.Evaluate[int64]("document.documentElement.scrollHeight"))
+	b.do(chromedp.EmulateViewport(1200, height, chromedp.EmulateScale(1.5)))
 	b.picture("cluster")
 	if *pictureFile != "" {
 		must(t, os.WriteFile(*pictureFile, get(b, chromedp.CaptureScreenshot()), 0o644))
