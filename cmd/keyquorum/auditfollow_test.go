@@ -66,7 +66,7 @@ func TestConsoleFindsAUserBehindOtherLogins(t *testing.T) {
 	}
 	defer api.Close()
 	logins := testkit.ByLevel(200, 1100, 1100) // more than the first step of a search
-	for i := range logins { // two records each
+	for i := range logins {                    // two records each
 		if _, err := api.Issue(t.Context(), &v1.IssueRequest{User: fmt.Sprint("user", i)}); err != nil {
 			t.Fatal(err)
 		}
