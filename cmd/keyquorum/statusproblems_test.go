@@ -87,6 +87,14 @@ func TestStatusOfARestartedNodeBesideEmptyOnes(t *testing.T) {
 	wants(t, out, "cannot reach n3:7400: no CA has signed it")
 }
 
+func TestStatusOfANodeThatReplaysItsTimeAsTheOnlyMember(t *testing.T) {
+	t.Parallel()
+	all := fakeVoters(t, 3)
+	all[0].Members, all[0].Ready, all[0].Clock = all[0].GetMembers()[:1], false, nil
+	sh := at(t, all[0].GetNode().GetRpcAddress()+","+all[1].GetNode().GetRpcAddress())
+	wants(t, sh.must(1, "status").out, "n1 needs attention", "n1 was asked first")
+}
+
 func TestStatusThroughAForwardedPort(t *testing.T) {
 	t.Parallel()
 	all := fakeVoters(t, 3)

@@ -28,7 +28,7 @@ func (c *Status) Run(ctx context.Context, s *cli.Session) error {
 		return err
 	}
 	first := res
-	if res.GetClusterId() == "" {
+	if res.GetClusterId() == "" || lacksItsLeader(res) {
 		res = bestInformed(ctx, &c.Cluster, first)
 	}
 	rows := requestStatuses(ctx, &c.Cluster, res)

@@ -105,8 +105,14 @@ func askThroughNode(ctx context.Context, c *cli.Cluster, rows []MemberStatus) {
 	}
 }
 
-// bestInformed is for a first node that knows no cluster, as it may have lost its disk. It returns the status of a node in --addr
-// that is in a cluster, or else of one that waits for the other voters, or else first.
+// lacksItsLeader reports whether a node's list of members is out of date, as it is while a node replays its log after a start.
+func lacksItsLeader(res *v1.StatusResponse) bool {
+	leader := res.GetLeaderId()
+	return leader != "" && !slices.ContainsFunc(res.GetMembers(), func(m *v1.Member) bool { return m.GetNodeId() == leader })
+}
+
+// bestInformed is for a first node that does not know the members, as it may have lost its disk. It returns the status of a node
+// in --addr that knows them, or else of one that waits for the other voters, or else first.
 func bestInformed(ctx context.Context, c *cli.Cluster, first *v1.StatusResponse) *v1.StatusResponse {
 	var nodes []*v1.Member
 	for _, address := range c.Addr {
@@ -115,7 +121,7 @@ func bestInformed(ctx context.Context, c *cli.Cluster, first *v1.StatusResponse)
 	all, _ := eachMember(c, nodes, func(_ *v1.Member, node *rpcclient.Client) (*v1.StatusResponse, error) { return node.StatusOfAll(ctx) })
 	best := first
 	for _, res := range all {
-		if res.GetClusterId() != "" {
+		if res.GetClusterId() != "" && !lacksItsLeader(res) {
 			return res
 		}
 		if res.GetAwaitedVoters() > 0 {
