@@ -129,6 +129,14 @@ release-test: ## Build a release, install it, and use it; needs root, docker, rp
 	cd deploy/release && $(call static,test) -vet off -count 1 .
 	KQ_TESTS=$(KQ_TESTS) test/release/run
 
+PATHS ?= upgraded single $(if $(deep),current founded)
+
+.PHONY: operations-test
+operations-test: ## Follow the manual from one node to a recovery, on three machines under load; needs root, sshd, nginx and chromium
+	$(MAKE) --silent release PLATFORMS=linux/$$($(GO) env GOARCH)
+	$(call static,build) -o bin/goapp ./test/conformance/goapp
+	old=$$($(checkout) 0.1.0); test/release/operate bin/release/*.deb "$$old/bin/keyquorum" bin/goapp $(PATHS)
+
 .PHONY: vulncheck
 vulncheck: ## Look for known vulnerabilities in the command and the client; needs Go's online database
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/... ./client/...

@@ -33,12 +33,14 @@ var otherPrograms = map[string]string{
 	"usermod":   "as groupadd",
 	"npm":       "client/js/check installs the package",
 	"apt":       "test/release installs the package, with dpkg",
+	"dpkg":      "test/release/operate upgrades the package",
 	"dnf":       "no test has a system with dnf; test/release inspects the rpm",
 	"systemctl": "no test has systemd; test/release runs the units' commands",
 	"kubectl":   "no test has Kubernetes; test/helm gives the commands that create Secrets to a stand-in",
 	"cmctl":     "no test has cert-manager",
 	"git":       "it works on the reader's clone",
-	"ssh":       "it needs a second machine",
+	"ssh":       "test/release/operate runs it between machines",
+	"scp":       "test/release/operate copies the package",
 	"vault":     "it stands for the reader's secret manager",
 
 	"fetch-keyring": "TestTheKeyringIsFetchedFromVaultAsDocumented runs this script of the manual",
@@ -50,7 +52,7 @@ var otherPrograms = map[string]string{
 }
 
 // standardPrograms are those of the shell and of every Unix system. Their arguments are the reader's own files.
-var standardPrograms = strings.Fields(`. base64 cat chmod chown cp date df du echo export grep head install kill ls mkdir mv
+var standardPrograms = strings.Fields(`. base64 break cat chmod chown cp date df du echo export grep head install kill ls mkdir mv
 	printf rm set sha256sum sleep tail tar tee test umask unset wait`)
 
 // script is one code block, or one command in a page's text.
