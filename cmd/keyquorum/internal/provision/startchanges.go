@@ -172,9 +172,18 @@ func (d *startDir) explainListen(err error) error {
 // explainDenied adds the next step to an error about the folder, or a file in it, that this user cannot use.
 func explainDenied(dir string, err error) error {
 	file, ok := errors.AsType[*fs.PathError](err)
-	if ok && errors.Is(file, fs.ErrPermission) && os.Geteuid() > 0 && strings.HasPrefix(file.Path, dir) && exists(dir) {
-		return fmt.Errorf(`%w: run this as the user whose cluster it is. If that is this user, and a copy has changed `+
-			`the files, run "chown -R %d %s && chmod -R u+rwX %[3]s"`, err, os.Geteuid(), dir)
+	if ok && errors.Is(file, fs.ErrPermission) && os.Geteuid() > 0 && strings.HasPrefix(file.Path, dir) {
+		if info, missing := os.Stat(dir); missing == nil {
+			return fmt.Errorf("%w: %s", err, deniedAdvice(dir, info, os.Geteuid()))
+		}
 	}
 	return err
+}
+
+// deniedAdvice has the user self repair only a folder of their own. Another one can be a service's.
+func deniedAdvice(dir string, info fs.FileInfo, self int) string {
+	if owner, ok := plainfile.Owner(info); ok && owner != self {
+		return plainfile.OwnerAdvice(dir, owner)
+	}
+	return fmt.Sprintf(`if a copy has changed the files, run "chown -R %d %s && chmod -R u+rwX %[2]s"`, self, dir)
 }

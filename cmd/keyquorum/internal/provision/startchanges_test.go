@@ -145,3 +145,13 @@ func TestStartInAGrownFolder(t *testing.T) {
 	testkit.Contains(t, must(t, 1, "start", d.Dir, "--host", "127.0.0.1").errors, "--host 127.0.0.1: ignored", "choose other ports")
 	testkit.Contains(t, textAt(t, d.Dir, firstNode, serveSettings), `advertise: "a.test"`)
 }
+
+func TestOnlyAFoldersOwnerIsToldToRepairIt(t *testing.T) {
+	dir, owner := t.TempDir(), os.Geteuid()
+	info, err := os.Stat(dir)
+	check(t, err)
+	testkit.Contains(t, deniedAdvice(dir, info, owner), "chown -R "+strconv.Itoa(owner))
+	if advice := deniedAdvice(dir, info, owner+1); strings.Contains(advice, "chown -R "+strconv.Itoa(owner+1)) {
+		t.Errorf("another user is told: %s", advice)
+	}
+}
