@@ -10,10 +10,13 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/run"
 	"github.com/keyquorum/keyquorum/internal/certs"
@@ -91,6 +94,9 @@ func (c *Install) installNode(ctx context.Context, s *cli.Session, files bundle,
 		files[serveSettings] = old[serveSettings]
 	}
 	serve, keepAs, err := c.check(ctx, s, files, old)
+	if err == nil && !c.Empty { // a recovery may have only an old archive
+		err = checkNotOlder(files[leafCert], old[leafCert], serve.Name)
+	}
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
@@ -147,6 +153,16 @@ func checkMachine(files bundle) error {
 		return fmt.Errorf("%w: install the package on this machine, and run this as root", err)
 	case exists(packaged(nodeData, startFile)):
 		return fmt.Errorf("this machine has the node of %s in %s: give each node a machine of its own", singleUnit, packaged(nodeData))
+	}
+	info, err := os.Stat(packaged(nodeConfig))
+	if err != nil {
+		return err
+	}
+	// The files get the owner of their folder. A package manager keeps the owner of a folder that exists already.
+	owner, _ := plainfile.Owner(info)
+	if service, err := user.Lookup(serviceUser); err == nil && service.Uid != strconv.Itoa(owner) {
+		return fmt.Errorf(`nothing was changed: %s does not belong to the user %s, who could not read the new files: run "chown %[2]s: %[1]s"`,
+			packaged(nodeConfig), serviceUser)
 	}
 	return nil
 }
@@ -210,7 +226,7 @@ func (c *Install) check(ctx context.Context, s *cli.Session, files, old bundle) 
 
 // checkStart checks the settings and certificates in a folder as a start does.
 func checkStart(s *cli.Session, dir string) (*run.Serve, error) {
-	command, err := s.ParseAnother(func(string) (string, bool) { return "", false }, "serve", "--config", filepath.Join(dir, serveSettings))
+	command, err := s.ParseAnother(admin.NoEnv, "serve", "--config", filepath.Join(dir, serveSettings))
 	if err != nil {
 		return nil, err
 	}
@@ -225,6 +241,17 @@ func checkStart(s *cli.Session, dir string) (*run.Serve, error) {
 	}
 	listen, _, _ := net.SplitHostPort(serve.Listen)
 	return serve, source.CheckNode(serve.Name, cli.BareHost(cmp.Or(serve.Advertise, listen)))
+}
+
+// checkNotOlder keeps an outdated folder from undoing a renewal, or a change of the CA.
+func checkNotOlder(sent, installed []byte, name string) error {
+	next, _ := certs.ParseCertificates(sent)
+	before, _ := certs.ParseCertificates(installed) // one that is missing or damaged is replaced
+	if len(next) == 0 || len(before) == 0 || !next[0].NotBefore.Before(before[0].NotBefore) {
+		return nil
+	}
+	return fmt.Errorf("%s is newer than the folder's certificate: copy it, %s and %s to the folder of %s in the cluster's folder. "+
+		"Or move it away, to go back to the older one", packaged(nodeConfig, leafCert), leafKey, certs.CACertFile, name)
 }
 
 func errOtherCluster(file string) error {

@@ -10,9 +10,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/run"
+	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/datadir"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/testkit"
@@ -41,9 +43,9 @@ func newFleet(t *testing.T) *fleet {
 	t.Setenv("B", f.base)
 	t.Setenv("KEYQUORUM_SSH", f.in("bin", "ssh"))
 	t.Setenv("PATH", f.in("bin")+":"+os.Getenv("PATH"))
-	root, wasRoot := machineRoot, isRoot
-	t.Cleanup(func() { machineRoot, isRoot = root, wasRoot })
-	isRoot = func() bool { return true }
+	root, wasRoot, service := machineRoot, isRoot, serviceUser
+	t.Cleanup(func() { machineRoot, isRoot, serviceUser = root, wasRoot, service })
+	isRoot, serviceUser = func() bool { return true }, "no-such-user"
 	f.on("here")
 	f.run(0, nil, "setup", f.dir, "--node", "n1=n1.invalid", "--node", "n2=n2.invalid")
 	return f
@@ -174,6 +176,14 @@ func TestInstallChangesNothingIfTheFilesAreWrong(t *testing.T) {
 			f.ok(updateSettingsFile(f.in("cluster/n2", serveSettings), [2]string{"log-level", "loud"}))
 			return f.in("cluster/n2")
 		},
+		"newer than the folder's certificate": func(f *fleet) string {
+			ca, err := certs.OpenCA(f.in("cluster/root"), func() time.Time { return time.Now().Add(time.Minute) })
+			f.ok(err)
+			_, _, err = ca.Reissue(packaged(nodeConfig, leafCert), "n2", time.Hour)
+			f.ok(err)
+			return f.in("cluster/n2")
+		},
+		`run "chown daemon: `:  func(f *fleet) string { serviceUser = "daemon"; return f.in("cluster/n2") },
 		"a machine of its own": func(f *fleet) string { f.write(packaged(nodeData, startFile), ""); return f.in("cluster/n2") },
 	} {
 		f := newFleet(t)

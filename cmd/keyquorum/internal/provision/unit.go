@@ -16,8 +16,8 @@ import (
 // The package's systemd units.
 const memberUnit, singleUnit, gatewayUnit = "keyquorum", "keyquorum-single", "keyquorum-gateway"
 
-// machineRoot is the folder below which the package's files are. Tests replace it.
-var machineRoot = "/"
+// machineRoot is the folder below which the package's files are, and serviceUser runs its nodes. Tests replace them.
+var machineRoot, serviceUser = "/", "keyquorum"
 
 // packaged returns the path on this machine of one of the package's folders, such as nodeConfig, or of a file in it.
 func packaged(parts ...string) string { return filepath.Join(machineRoot, filepath.Join(parts...)) }
