@@ -115,6 +115,9 @@ func (c *Grow) checkFolder(ctx context.Context, nodes []setupNode) error {
 	if _, err := certs.OpenCA(c.folder.in(rootFolder), nil); err != nil {
 		return fmt.Errorf("new nodes need certificates: %w: put the folder %s back", err, rootFolder)
 	}
+	if keyring := c.folder.in(rootFolder, keyringFile); !exists(keyring) { // setup would create another
+		return fmt.Errorf("new nodes need the cluster's keyring: copy it to %s, from a node or the secret manager", keyring)
+	}
 	return c.folder.checkFolders(ctx, nodes)
 }
 
@@ -264,8 +267,7 @@ func checkJoined(res *v1.StatusResponse, nodes []setupNode) error {
 
 // status returns that command, for the folder's operator. The caller closes its client.
 func (c *Grow) status(s *cli.Session) (*admin.Status, error) {
-	command, err := s.ParseAnother(func(string) (string, bool) { return "", false },
-		"status", "--config", c.folder.in(operatorFolder, clientFile))
+	command, err := s.ParseAnother(admin.NoEnv, "status", "--config", c.folder.in(operatorFolder, clientFile))
 	status, _ := command.(*admin.Status) // nil after an error
 	return status, err
 }

@@ -41,6 +41,8 @@ func TestGrowRefusesBeforeItChangesAnything(t *testing.T) {
 	}
 	const valid = "--node n1=127.0.0.2 --node n2=127.0.0.3"
 	refuses(t.TempDir(), valid, "name the folder")
+	check(t, os.Remove(d.in(rootFolder, keyringFile)), os.Remove(d.in(firstNode, keyringFile)))
+	refuses(d.Dir, valid, "need the cluster's keyring")
 	if err := os.Remove(d.in(rootFolder, certs.CAKeyFile)); err != nil {
 		t.Fatal(err)
 	}
