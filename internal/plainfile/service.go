@@ -38,6 +38,13 @@ func OfService(info fs.FileInfo) bool {
 	return ok && owner != 0 && os.Geteuid() == 0 && slices.Contains(services, userName(owner))
 }
 
+// ServiceCanChange reports whether this process is root, and a file or a folder above it belongs to a service.
+func ServiceCanChange(path string) bool {
+	top, _ := serviceFolder(path)
+	info, err := os.Stat(path)
+	return top != "" || err == nil && OfService(info)
+}
+
 // forService reports whether this process is root, and has a file for the group of a service to read.
 func forService(info fs.FileInfo) bool {
 	owner, ok := Owner(info)

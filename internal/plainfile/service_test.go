@@ -53,6 +53,20 @@ func TestWhatRootWritesBelongsToTheService(t *testing.T) {
 	}
 }
 
+func TestAServiceCanChangeItsFilesAndThoseInItsFolder(t *testing.T) {
+	inside, outside := filepath.Join(serviceDir(t), "of-root"), t.TempDir()
+	given, kept := filepath.Join(outside, "given"), filepath.Join(outside, "kept")
+	for path, want := range map[string]bool{inside: true, given: true, kept: false} {
+		must(t, os.WriteFile(path, nil, 0o600))
+		if path == given {
+			must(t, os.Chown(path, service, service))
+		}
+		if got := plainfile.ServiceCanChange(path); got != want {
+			t.Errorf("%s: got %v", path, got)
+		}
+	}
+}
+
 func TestRootFollowsNoLinkOutOfAServicesFolder(t *testing.T) {
 	dir, outside := serviceDir(t), t.TempDir()
 	precious := filepath.Join(outside, "precious")

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kong"
+
+	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
 func isPath(f *kong.Flag) bool {
@@ -29,6 +31,8 @@ func (s *settings) paths(f *kong.Flag, v given) (paths []string) {
 			switch {
 			case path == "" && f.IsSlice():
 				s.fault(v.where, "the list has an empty item")
+			case v.line > 0 && f.PlaceHolder == "KEYRING" && strings.HasPrefix(path, "command:") && plainfile.ServiceCanChange(s.path):
+				s.fault(v.where, "root runs no program that a service's file names: run this as the service's user, or give --"+f.Name+" yourself")
 			case v.line == 0 || filepath.IsAbs(path) || path == "":
 			case f.Name == "data-dir":
 				path = s.findDataDir(v.where, path)
