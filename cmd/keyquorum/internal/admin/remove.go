@@ -20,6 +20,7 @@ func (c *Remove) Run(ctx context.Context, s *cli.Session) error {
 	return s.Answer(res, err, func(out *cli.Printer) {
 		out.Printf("%s is removed, and no longer serves.\n", c.Node)
 		out.Paragraph("Stop that node. To use its machine again, empty its data directory and start it: it joins as a new member.")
+		out.Paragraph(`Otherwise, delete its folder in the cluster's folder, or "keyquorum push" still sends that machine each new master key.`)
 	})
 }
 
