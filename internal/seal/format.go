@@ -48,8 +48,8 @@ func encode(handle *keyset.Handle, gossip []byte) ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
-// decode reads a stored keyring. Errors are worded to follow the keyring's name, and have no part of the content.
-func decode(b []byte) (*Keyring, error) {
+// Parse reads a stored keyring. Errors are worded to follow the keyring's name, and have no part of the content.
+func Parse(b []byte) (*Keyring, error) {
 	handle, gossip, err := decodeText(b)
 	if err != nil {
 		return nil, err

@@ -12,7 +12,7 @@ func TestGoldenKeyring(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ring, err := decode(content)
+	ring, err := Parse(content)
 	if err != nil {
 		t.Fatalf("the keyring %v", err)
 	}

@@ -128,7 +128,7 @@ func (s *Store) Load(ctx context.Context) (*Keyring, error) {
 		return nil, fmt.Errorf("%s: %w", s.name, err)
 	}
 	defer clear(text)
-	k, err := decode(text)
+	k, err := Parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s %w", s.name, err)
 	}

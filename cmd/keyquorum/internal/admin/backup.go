@@ -55,6 +55,11 @@ func (c *backupCreateCommand) Run(ctx context.Context, s *cli.Session) error {
 	if toStdout && s.Out.Terminal() {
 		return cli.Usagef("--output: a backup is binary: name a file, or redirect standard output")
 	}
+	if toStdout && c.Dir != "" {
+		if err := s.Out.MakePrivate(); err != nil {
+			s.Warnf("other users may be able to read the archive: %v: use --output", err)
+		}
+	}
 	var b *backup.Backup
 	write := func(w io.Writer) (err error) {
 		p := cli.StartProgress(s, "Creating the backup")
@@ -67,7 +72,7 @@ func (c *backupCreateCommand) Run(ctx context.Context, s *cli.Session) error {
 	if toStdout {
 		report, err = s.Err, write(s.Out)
 	} else {
-		err = writeOutput(c.Output, c.Dir != "", write)
+		err = writeOutput(ctx, c.Output, c.Dir, write)
 	}
 	switch {
 	case err != nil:
@@ -135,16 +140,17 @@ func (c *backupCreateCommand) fromDataDir(ctx context.Context, w io.Writer, p *c
 }
 
 // writeOutput writes a backup to path, for its owner only. An earlier backup stays until the new one is on the disk.
-func writeOutput(path string, archive bool, write func(io.Writer) error) error {
-	if err := checkReplaceable(path, archive); err != nil {
+// dir is the cluster's folder, if the backup is an archive.
+func writeOutput(ctx context.Context, path, dir string, write func(io.Writer) error) error {
+	if err := checkReplaceable(ctx, path, dir); err != nil {
 		return fmt.Errorf("--output: %w: name another file", err)
 	}
 	return plainfile.Write(path, write)
 }
 
 // checkReplaceable keeps a mistyped path from destroying another file, such as the keyring. Only an archive
-// replaces an archive, which has the keyring too.
-func checkReplaceable(path string, archive bool) error {
+// of the same cluster replaces an archive, which has the keyring too.
+func checkReplaceable(ctx context.Context, path, dir string) error {
 	f, err := plainfile.OpenFile(path, os.O_RDONLY, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -154,9 +160,12 @@ func checkReplaceable(path string, archive bool) error {
 	}
 	defer f.Close()
 	var saved io.Reader = f
-	if archive {
-		if saved, _, err = unwrap(f); err != nil {
+	if dir != "" {
+		var files Files
+		if saved, files, err = unwrap(f); err != nil {
 			return fmt.Errorf("%s exists and is not a complete archive", path)
+		} else if isOfAnotherCluster(ctx, files, dir) {
+			return fmt.Errorf("%s has the keyring of another cluster than %s, and may be its only copy", path, dir)
 		}
 	}
 	if _, err := backup.Check(io.LimitReader(saved, 1<<10)); errors.Is(err, backup.ErrNotBackup) {

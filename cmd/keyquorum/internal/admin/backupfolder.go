@@ -15,6 +15,7 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/internal/backup"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
+	"github.com/keyquorum/keyquorum/internal/seal"
 )
 
 // fromFolder writes an archive of the cluster's folder and a new backup.
@@ -80,6 +81,17 @@ func checkKeyrings(ctx context.Context, s *cli.Session, dir string, files Files,
 	return nil
 }
 
+// isOfAnotherCluster reports whether an archive and a folder both have a keyring, and these are unrelated.
+func isOfAnotherCluster(ctx context.Context, archive Files, dir string) bool {
+	theirs, err := seal.Parse(archive["root/keyring"])
+	ours, ourErr := seal.File(filepath.Join(dir, "root", "keyring")).Load(ctx)
+	if err != nil || ourErr != nil {
+		return false
+	}
+	_, err = theirs.Compare(ours, func(uint32) bool { return false })
+	return err != nil
+}
+
 // Authenticate checks a backup with the keyring in a file.
 func Authenticate(ctx context.Context, file string, saved io.Reader) error {
 	ring, err := cli.LoadKeyring(ctx, "the keyring", "file:"+file)
@@ -115,6 +127,8 @@ func (f *folderReader) read(folder string) error {
 		}
 		info, err := os.Stat(filepath.Join(f.dir, name))
 		switch {
+		case errors.Is(err, os.ErrNotExist): // such as a link to a CA's key that is kept offline
+			continue
 		case err != nil:
 		case info.IsDir() && folder == ".":
 			err = f.read(name)

@@ -56,6 +56,16 @@ func (p *Printer) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// MakePrivate closes the file to other users, if the stream is redirected to one.
+func (p *Printer) MakePrivate() error {
+	if f, ok := p.w.(*os.File); ok && runtime.GOOS != "windows" {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return f.Chmod(0o600)
+		}
+	}
+	return nil
+}
+
 // Err returns the first error of writing, which means that nobody reads the output any more.
 func (p *Printer) Err() error { return p.failed }
 
