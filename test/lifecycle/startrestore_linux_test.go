@@ -100,6 +100,38 @@ func TestARestoreIsCarriedOutOnce(t *testing.T) {
 	s.refuses(withAppEnv+"keyquorum verify < valid", "KEY_")
 }
 
+func TestAPlannedRecoveryGivesWay(t *testing.T) {
+	testkit.Full(t)
+	t.Parallel()
+	const restore = "keyquorum restore cluster.tar.gz cluster"
+	const plan = restore + " --old-cluster-is-off --keep-all-api-tokens"
+	s := newStartSite(t)
+	kill := s.start()
+	s.run("keyquorum backup create cluster --output cluster.tar.gz")
+	s.logIn()
+	kill()
+	s.run("mv cluster/n1/data unmounted; " + plan + "; " + restore)
+	s.run("test ! -e cluster/.recovery.json") // to a later restore
+
+	s.run(plan + "; mv unmounted cluster/n1/data")
+	s.start() // to the node's own data
+	s.checkSessions()
+	s.run("test ! -e cluster/.recovery.json")
+}
+
+func TestAnArchiveIsPrivateAndKeptFromOtherClusters(t *testing.T) {
+	testkit.Full(t)
+	t.Parallel()
+	s := newStartSite(t)
+	kill := s.start()
+	s.run("ln -s /unplugged cluster/root/offline.key")
+	testkit.Contains(t, s.run("umask 022; keyquorum backup create cluster > first.tar.gz; ls -l first.tar.gz"), "-rw-------")
+	kill()
+	s.run("rm -r cluster")
+	s.start()
+	s.refuses("keyquorum backup create cluster --output first.tar.gz", "another cluster")
+}
+
 func TestARecoveryWithTheWrongKeyringSaysWhatToDo(t *testing.T) {
 	testkit.Full(t)
 	t.Parallel()

@@ -71,6 +71,9 @@ func (d *startDir) restore(ctx context.Context, b *admin.CheckedBackup, plan *v1
 	if _, err := d.checkRestorable(b.Files); err != nil { // a unit that keeps restarting may have come first
 		return err
 	}
+	if err := d.removeRecovery(); err != nil { // of an earlier attempt, perhaps with the wrong archive
+		return err
+	}
 	if err := d.unpack(b.Files); err != nil {
 		return err
 	}
@@ -94,7 +97,7 @@ func (d *startDir) makeFolder(started bool) error {
 	if info, err := os.Stat(d.Dir); err != nil || plainfile.OfService(info) {
 		return err
 	}
-	service, err := user.Lookup(cli.Program)
+	service, err := user.Lookup(serviceUser)
 	if err != nil {
 		return fmt.Errorf("%w: install the package first, or name another folder than %s", err, d.Dir)
 	}

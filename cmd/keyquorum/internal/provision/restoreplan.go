@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -78,9 +77,13 @@ func (d *startDir) carryOutRecovery(ctx context.Context, m *server.Server, log *
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err == nil && r.Node == "" && !m.View().Founded() {
-		r.Node = m.ID()
-		err = d.saveRecovery(r)
+	if err == nil && r.Node == "" {
+		// The old data may have been put back. Its term shows that at once, unlike the view.
+		var status *v1.StatusResponse
+		if status, err = m.Services.Cluster.Status(ctx, &v1.StatusRequest{}); err == nil && status.GetTerm() == 0 {
+			r.Node = m.ID()
+			err = d.saveRecovery(r)
+		}
 	}
 	if err == nil && r.Node == m.ID() {
 		log.Info("recovering the cluster from the restored backup")
@@ -89,7 +92,17 @@ func (d *startDir) carryOutRecovery(ctx context.Context, m *server.Server, log *
 	if err != nil {
 		return fmt.Errorf("the recovery that %s describes has failed: %w. See docs/runbooks/restore-single-node.md", d.in(planFile), err)
 	}
-	return errors.Join(os.Remove(d.in(planFile)), os.RemoveAll(d.in(plannedBackup)), plainfile.Sync(d.Dir))
+	return d.removeRecovery()
+}
+
+// removeRecovery deletes the plan, if there is one, and then its backup.
+func (d *startDir) removeRecovery() error {
+	for _, name := range []string{planFile, plannedBackup} {
+		if err := plainfile.Remove(d.in(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return plainfile.Sync(d.Dir)
 }
 
 func (d *startDir) recoverFrom(ctx context.Context, m *server.Server, r pendingRecovery) error {
