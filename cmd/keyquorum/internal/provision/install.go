@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -26,14 +27,14 @@ import (
 
 // Install puts a node's files in place on its machine. It is the other end of Push.
 type Install struct {
-	Folder string `arg:"" optional:"" help:"A copy of the node's folder, such as cluster/n2. Default: its files as a tar archive on standard input."`
+	Folder string `arg:"" optional:"" help:"A copy of the node's folder, such as cluster/n2. Default: what \"keyquorum push\" sends to standard input."`
 	Start  bool   `percall:"" help:"Enable and start the service. A node that runs is left running."`
 	Empty  bool   `percall:"" help:"Move the node's data aside, so that it starts empty. The node must be stopped. Nothing is deleted."`
 
 	cli.Format
 }
 
-// bundle has the files that push sends to one machine, by name.
+// bundle has the files that push sends to one machine, by name. It travels as JSON.
 type bundle map[string][]byte
 
 // pushedSettings is a copy of the settings that were last installed. If the node's differ, the operator has edited them.
@@ -70,14 +71,16 @@ func (c *Install) read(stdin io.Reader) (bundle, error) {
 			return nil, cli.Usagef(`name a node's folder, or run "keyquorum push" where the cluster's folder is`)
 		}
 	}
-	files, known := bundle{}, append([]string{gatewayAddr, gatewayCA, ".gitignore"}, nodeFiles...)
-	return files, walkArchive(stdin, func(name string, size int64, content io.Reader) (err error) {
-		if !slices.Contains(known, name) || size > cli.MaxInput {
-			return fmt.Errorf("the archive has %q, of %d bytes: it must have only the files of one node's folder, of at most %d bytes each", name, size, cli.MaxInput)
+	var files bundle
+	if json.NewDecoder(io.LimitReader(stdin, 16*cli.MaxInput)).Decode(&files) != nil { // the error could quote a key
+		return nil, errors.New(`the input is incomplete, or not from "keyquorum push": push again, or name a node's folder`)
+	}
+	for name := range files {
+		if name != gatewayAddr && name != gatewayCA && !slices.Contains(nodeFiles, name) {
+			return nil, fmt.Errorf("the input has the unknown file %.100q: upgrade this machine to the version that pushes", name)
 		}
-		files[name], err = io.ReadAll(content)
-		return damagedArchive(err)
-	})
+	}
+	return files, nil
 }
 
 func (c *Install) installNode(ctx context.Context, s *cli.Session, files bundle, done *steps) error {

@@ -1,10 +1,10 @@
 package provision
 
 import (
-	"archive/tar"
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -233,22 +233,17 @@ const asRoot = `sh -c '[ "$(id -u)" = 0 ] || set -- sudo -n "$@"; exec "$@"' sh 
 // send runs install on a machine, and returns what that prints. The host must have passed certs.CheckHost, so that it
 // cannot be an option. Nothing else from the folder is on the command line.
 func (c *Push) send(ctx context.Context, s *cli.Session, host string, files bundle, flags ...string) (string, error) {
-	var archive, out, errs bytes.Buffer
-	w := tar.NewWriter(&archive)
-	for name, text := range files {
-		if err := addToArchive(w, name, int64(len(text)), bytes.NewReader(text)); err != nil {
-			return "", err
-		}
-	}
-	if err := w.Close(); err != nil {
+	input, err := json.Marshal(files)
+	if err != nil {
 		return "", err
 	}
+	var out, errs bytes.Buffer
 	fromEnv, _ := s.Env("KEYQUORUM_SSH")
 	ssh := strings.Fields(cmp.Or(strings.TrimSpace(c.SSH), strings.TrimSpace(fromEnv), "ssh"))
 	install := asRoot + strings.Join(append([]string{cli.Program, "install"}, flags...), " ")
 	cmd := exec.CommandContext(ctx, ssh[0], append(ssh[1:], host, install)...) //nolint:gosec // the operator names the program
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &archive, &out, &errs, time.Second
-	err := cmd.Run()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = bytes.NewReader(input), &out, &errs, time.Second
+	err = cmd.Run()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) { // a shared connection of ssh can outlive the command
 		return strings.TrimSpace(out.String()), nil
 	}

@@ -3,8 +3,8 @@
 package provision
 
 import (
-	"archive/tar"
 	"bytes"
+	"encoding/base64"
 	"errors"
 	"os"
 	"path/filepath"
@@ -31,7 +31,7 @@ func newFleet(t *testing.T) *fleet {
 	f := &fleet{t: t, base: t.TempDir()}
 	f.dir = f.in("cluster")
 	for name, script := range map[string]string{
-		"ssh":       `[ -e "$B/$1.down" ] && { echo "no route" >&2; exit 255; }; cat > "$B/$1.tar"; HOST=$1 sh -c "$2"`,
+		"ssh":       `[ -e "$B/$1.down" ] && { echo "no route" >&2; exit 255; }; cat > "$B/$1.sent"; HOST=$1 sh -c "$2"`,
 		"id":        `echo "${REMOTE_UID:-0}"`,
 		"sudo":      `echo "sudo $*" > "$B/$HOST.ran"`,
 		"keyquorum": `echo "keyquorum $*" > "$B/$HOST.ran"`,
@@ -93,7 +93,7 @@ func (f *fleet) install(code int, host, machine string, flags ...string) string 
 	f.on("here")
 	f.run(0, nil, "push", f.dir)
 	f.on(machine)
-	return f.run(code, []byte(textAt(f.t, f.in(host+".invalid.tar"))), append([]string{"install"}, flags...)...)
+	return f.run(code, []byte(textAt(f.t, f.in(host+".invalid.sent"))), append([]string{"install"}, flags...)...)
 }
 
 func (f *fleet) same(one, other string) {
@@ -113,9 +113,9 @@ func TestPushSendsEachNodeItsOwnFilesAndGoesOnAfterAFailure(t *testing.T) {
 	f.write(f.in("n1.invalid.down"), "")
 	testkit.Contains(t, f.run(1, nil, "push", f.dir, "--start", "--empty"), "n1 at n1.invalid: failed: no route", "n1 at n1.invalid failed")
 	testkit.Contains(t, textAt(t, f.in("n2.invalid.ran")), "keyquorum install --start --empty")
-	sent := textAt(t, f.in("n2.invalid.tar"))
+	sent := textAt(t, f.in("n2.invalid.sent"))
 	for key, want := range map[string]bool{"n2/tls.key": true, "n1/tls.key": false, "root/ca.key": false, "operator/tls.key": false} {
-		if strings.Contains(sent, textAt(t, f.dir, key)) != want {
+		if strings.Contains(sent, base64.StdEncoding.EncodeToString([]byte(textAt(t, f.dir, key)))) != want {
 			t.Errorf("%s: sent is %v", key, !want)
 		}
 	}
@@ -135,7 +135,7 @@ func TestPushTakesNoOptionOrProgramFromFiles(t *testing.T) {
 	testkit.Contains(t, f.run(1, nil, "push", f.dir), "is not a DNS name")
 	f.write(f.in("client.yaml"), "ssh: other\n")
 	testkit.Contains(t, f.run(2, nil, "push", f.dir, "--config", f.in("client.yaml")), "use --ssh on the command line")
-	if sent, _ := filepath.Glob(f.in("*.tar")); len(sent) > 0 {
+	if sent, _ := filepath.Glob(f.in("*.sent")); len(sent) > 0 {
 		t.Errorf("sent %s", sent)
 	}
 }
@@ -155,7 +155,7 @@ func TestInstallFollowsTheFolderAndKeepsEdits(t *testing.T) {
 
 	f.ok(errors.Join(updateSettingsFile(packaged(nodeConfig, serveSettings), [2]string{"keyring", "command:fetch"}), os.Remove(packaged(nodeConfig, keyringFile))))
 	testkit.Contains(t, f.run(0, nil, "cert", "n2", "--ca", f.in("cluster/root"), "--renew", "--push"), "n2 at n2.invalid")
-	testkit.Contains(t, f.run(0, []byte(textAt(t, f.in("n2.invalid.tar"))), "install"), "installed tls.crt;", "kept ")
+	testkit.Contains(t, f.run(0, []byte(textAt(t, f.in("n2.invalid.sent"))), "install"), "installed tls.crt;", "kept ")
 	testkit.Contains(t, textAt(t, packaged(nodeConfig, serveSettings)), "command:fetch")
 	testkit.Contains(t, f.run(1, nil, "cert", "operator", "--ca", f.in("cluster/root"), "--renew", "--push"), "has no node")
 }
@@ -202,23 +202,18 @@ func TestInstallChangesNothingIfTheFilesAreWrong(t *testing.T) {
 	}
 }
 
-func TestInstallRefusesOtherArchives(t *testing.T) {
+func TestInstallRefusesOtherInput(t *testing.T) {
 	f := newFleet(t)
-	for want, headers := range map[string][]tar.Header{
-		"outside its folder":  {{Name: "../tls.key"}},
-		"comes twice":         {{Name: "tls.key"}, {Name: "./tls.key"}},
-		"not a regular file":  {{Name: "tls.key", Typeflag: tar.TypeSymlink, Linkname: "other"}},
-		`has "root/ca.key"`:   {{Name: "root/ca.key"}},
-		"1099511627776 bytes": {{Name: "tls.key", Size: 1 << 40}},
-		"not a complete":      {{Name: "tls.key", Size: 5}},
-		"has no ca.crt":       nil,
+	for input, want := range map[string]string{
+		"":                     "incomplete",
+		`{"tls.key": "`:        "incomplete",
+		`{"tls.key": 7}`:       "incomplete",
+		`{"../tls.key": ""}`:   `unknown file "../tls.key"`,
+		`{"root/ca.key": ""}`:  `unknown file "root/ca.key"`,
+		`{"gateway.addr": ""}`: "has no ca.crt",
+		"null":                 "has no ca.crt",
 	} {
-		var archive bytes.Buffer
-		w := tar.NewWriter(&archive)
-		for _, header := range headers {
-			f.ok(w.WriteHeader(&header))
-		}
-		testkit.Contains(t, f.run(1, archive.Bytes(), "install"), want)
+		testkit.Contains(t, f.run(1, []byte(input), "install"), want)
 	}
 }
 
@@ -273,7 +268,7 @@ func TestPushUpdatesOnlyTheClustersGateways(t *testing.T) {
 	}
 	f.run(0, nil, "push", f.dir, "--gateway", "web.invalid")
 	testkit.Contains(t, textAt(t, f.in("systemctl")), "reload keyquorum-gateway")
-	f.ok(os.Remove(f.in("web.invalid.tar"))) // the next push remembers the host
+	f.ok(os.Remove(f.in("web.invalid.sent"))) // the next push remembers the host
 	f.install(0, "web", "web")
 	f.install(0, "n2", "m2")
 	testkit.Contains(t, f.install(1, "web", "m2"), "another cluster")
