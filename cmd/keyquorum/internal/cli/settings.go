@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"reflect"
 	"regexp"
 	"slices"
@@ -62,9 +63,12 @@ func (s *settings) apply(kctx *kong.Context) error {
 	if kctx.Error != nil {
 		s.faults = append(s.faults, kctx.Error.Error())
 	}
-	if path, where := s.configPath(kctx); path != "" && !isSelfContained(kctx.Selected()) {
-		s.path = path
-		if err := s.readFile(path); err != nil {
+	if path, where := s.configPath(kctx); path != "" && !isCommand[SelfContained](kctx.Selected()) {
+		switch err := s.readFile(path); {
+		case err == nil:
+			s.path = path
+		case errors.Is(err, fs.ErrNotExist) && where == envName(configFlag) && isCommand[SettingsCreator](kctx.Selected()):
+		default:
 			s.fault(where, err.Error())
 		}
 	}
@@ -95,9 +99,12 @@ func (s *settings) apply(kctx *kong.Context) error {
 // SelfContained is a Command that reads no settings file, and so also runs if that is missing.
 type SelfContained interface{ IgnoresSettings() }
 
-func isSelfContained(node *kong.Node) (yes bool) {
+// SettingsCreator is a Command that also runs if the file in KEYQUORUM_CONFIG is missing, as it may be about to create it.
+type SettingsCreator interface{ CreatesSettings() }
+
+func isCommand[Kind any](node *kong.Node) (yes bool) {
 	if node != nil {
-		_, yes = node.Target.Addr().Interface().(SelfContained)
+		_, yes = node.Target.Addr().Interface().(Kind)
 	}
 	return yes
 }

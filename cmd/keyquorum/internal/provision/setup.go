@@ -32,6 +32,9 @@ type Setup struct {
 	cli.Format
 }
 
+// CreatesSettings is part of cli.SettingsCreator.
+func (*Setup) CreatesSettings() {}
+
 func (c *Setup) Check() (faults []string) {
 	if c.Dir == "" {
 		faults = append(faults, "DIR: must not be empty")

@@ -39,6 +39,9 @@ type Start struct {
 // startActor is the actor in the audit records of what start does.
 const startActor = "start"
 
+// CreatesSettings is part of cli.SettingsCreator.
+func (*Start) CreatesSettings() {}
+
 func (c *Start) Check() []string {
 	faults := append(c.SettingsArgs.Check(), c.AppFlags.check()...)
 	if c.Dir == "" {

@@ -114,6 +114,16 @@ func TestStartWarnsOfVariablesForTheNode(t *testing.T) {
 	}
 }
 
+func TestTheVariableMayNameSettingsThatAreYetToBeCreated(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "cluster")
+	missing := filepath.Join(dir, operatorFolder, clientFile)
+	t.Setenv("KEYQUORUM_CONFIG", missing)
+	testkit.Contains(t, must(t, 2, "serve").errors, "KEYQUORUM_CONFIG: ")
+	testkit.Contains(t, must(t, 2, "setup", dir, "--config", missing).errors, "--config: ")
+	testkit.Contains(t, must(t, 1, "start", preparedDir(t, t.TempDir(), busyPort(t)).Dir).errors, "listen for requests")
+	must(t, 0, "setup", dir)
+}
+
 func TestVariablesAreQuotedWithoutEscapes(t *testing.T) {
 	for value, want := range map[string]string{
 		"/srv/é": "/srv/é", "/a $b": "'/a $b'", "/o'b": `"/o'b"`, `C:\a`: `'C:\a'`, "/'$b": "", "/a\nb": "", "\xff": "",
