@@ -14,6 +14,9 @@ import (
 	"github.com/keyquorum/keyquorum/internal/plainfile"
 )
 
+// serviceCanChange is replaced by tests, on machines that lack the services' users.
+var serviceCanChange = plainfile.ServiceCanChange
+
 func isPath(f *kong.Flag) bool {
 	return f != nil && slices.Contains([]string{"FILE", "DIR", "KEYRING"}, f.PlaceHolder)
 }
@@ -31,7 +34,7 @@ func (s *settings) paths(f *kong.Flag, v given) (paths []string) {
 			switch {
 			case path == "" && f.IsSlice():
 				s.fault(v.where, "the list has an empty item")
-			case v.line > 0 && f.PlaceHolder == "KEYRING" && strings.HasPrefix(path, "command:") && plainfile.ServiceCanChange(s.path):
+			case v.line > 0 && f.PlaceHolder == "KEYRING" && strings.HasPrefix(path, "command:") && serviceCanChange(s.path):
 				s.fault(v.where, "root runs no program that a service's file names: run this as the service's user, or give --"+f.Name+" yourself")
 			case v.line == 0 || filepath.IsAbs(path) || path == "":
 			case f.Name == "data-dir":
