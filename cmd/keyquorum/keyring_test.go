@@ -49,7 +49,7 @@ func TestKeyringIsRotatedByHand(t *testing.T) {
 	wants(t, r.errors, "held by ")
 	added := regexp.MustCompile(`Added master key (\d+)`).FindStringSubmatch(r.out)[1]
 	wants(t, second.must(0, "keyring", file).out, "IN FILE", "older", "primary", added)
-	next(`"keyquorum keyring drop KEYRING --master-key ` + old[1])
+	next(`"keyquorum keyring drop KEYRING --unused"`)
 	wants(t, first.must(0, "keyring", "drop", file, "--master-key", old[1]).out, "Dropped master key "+old[1])
 	n1.log.Await(t, `a retired master key was dropped from the keyring"? node=n1 master_key=(`+old[1]+`)`)
 	n2.log.Await(t, `a retired master key was dropped from the keyring"? node=n2 master_key=(`+old[1]+`)`)
@@ -207,4 +207,11 @@ func get(t *testing.T, address string) string {
 		t.Fatal(err)
 	}
 	return b.String()
+}
+
+func TestRotateNamesTheLastStep(t *testing.T) {
+	t.Parallel()
+	sh, file := &shell{t: t}, filepath.Join(t.TempDir(), "keyring")
+	sh.must(0, "keyring", "init", file)
+	wants(t, sh.must(0, "keyring", "rotate", file).out, "keyring drop "+file+" --unused")
 }

@@ -34,6 +34,9 @@ func (c *keyringRotateCommand) Run(ctx context.Context, s *cli.Session) error {
 		s.Out.Printf("\n%s\n", s.Out.Paint(cli.Bold, "Back this file up now."))
 		s.Out.Printf("Then %s.\n", howToDeliver(store.Path()))
 		s.Out.Printf("They use the key once all of them have it: \"%s keyring %s --wait\".\n", cli.Program, c.Keyring)
+		if !c.Wait {
+			s.Out.Printf("After that, remove the older ones: \"%s keyring drop %s --unused\".\n", cli.Program, c.Keyring)
+		}
 	}
 	key := &v1.MasterKey{Id: id, State: v1.MasterKey_NEXT}
 	if c.Wait {

@@ -113,7 +113,7 @@ func nextStep(status *v1.KeyringStatusResponse, ring *seal.Keyring) string {
 		case state == v1.MasterKey_OLDER && (k.GetKeys() > 0 || status.GetKeysToRewrap() > 0):
 			return "wait until all keys are sealed again."
 		case (state == v1.MasterKey_OLDER || state == v1.MasterKey_RETIRED) && inKeyring:
-			return fmt.Sprintf("\"keyquorum keyring drop KEYRING --master-key %d\", then \"keyquorum push\" or copy the keyring to each member: nothing is sealed under this master key any more. %s", id, backUpFirst)
+			return fmt.Sprintf("\"keyquorum keyring drop KEYRING --unused\", then \"keyquorum push\" or copy the keyring to each member: nothing is sealed under master key %d any more. %s", id, backUpFirst)
 		case state == v1.MasterKey_RETIRED && len(k.GetHolders()) > 0:
 			return fmt.Sprintf("copy the keyring, which no longer has master key %d, to each member.%s", id, withPush)
 		}
