@@ -92,6 +92,10 @@ func TestRestoreChecksTheArchiveAndTheFolder(t *testing.T) {
 	client, _ := os.ReadFile(filepath.Join(target, "operator", "client.yaml"))
 	wants(t, string(client), filepath.Base(target), "tls.crt")
 
+	wants(t, strings.Join(strings.Fields(sh.pipe(0, with(), line).out), " "), "NAME --empty --start")
+	single := sh.pipe(0, archiveOf(good[:4]...), "restore - "+filepath.Join(t.TempDir(), "single")).out
+	wants(t, strings.Join(strings.Fields(single), " "), "founds a second cluster", "restore-single-node.md")
+
 	newer := filepath.Join(target, "n2", "serve.yaml")
 	os.WriteFile(newer, []byte("name: edited\n"), 0o600)
 	sh.pipe(0, with(), line)

@@ -159,7 +159,7 @@ func TestSetupAddsAndReplacesNodes(t *testing.T) {
 
 	wants(t, setup(1, "--if-missing", "--node", "n4=10.0.0.4").errors, "so that the new nodes can find the cluster")
 	out := setup(0, "--if-missing", "--node", "n1=10.0.0.1", "--node", "n4=10.0.0.4").out
-	wants(t, out, dir+"/n4  to 10.0.0.4", dir+"/operator/client.yaml", os.Args[0]+" status --config "+dir)
+	wants(t, out, dir+"/n4  to 10.0.0.4", dir+"/operator/client.yaml", os.Args[0]+" status --config "+dir, "once the cluster is founded")
 	if strings.Contains(out, " init ") || strings.Contains(out, dir+"/n1") {
 		t.Errorf("for a fourth node, it prints\n%s", out)
 	}

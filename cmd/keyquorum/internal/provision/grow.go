@@ -61,7 +61,7 @@ func (c *Grow) run(ctx context.Context, s *cli.Session) error {
 		return err
 	}
 	named := c.folder.nodes()
-	others := slices.DeleteFunc(c.folder.existingNodes(), func(n setupNode) bool { return slices.ContainsFunc(named, n.sameName) })
+	others := slices.DeleteFunc(c.folder.currentNodes(), func(n setupNode) bool { return slices.ContainsFunc(named, n.sameName) })
 	first := slices.IndexFunc(named, func(n setupNode) bool { return err == nil && n.name == firstNode })
 	remote := slices.Clone(named)
 	if first >= 0 {
@@ -112,7 +112,9 @@ func (c *Grow) checkFolder(ctx context.Context, nodes []setupNode) error {
 	if _, err := readSettingsFile(c.folder.in(operatorFolder, clientFile)); err != nil {
 		return fmt.Errorf(`%w: name the folder that "keyquorum start" or "keyquorum setup" has created`, err)
 	}
-	if _, err := certs.OpenCA(c.folder.in(rootFolder), nil); err != nil {
+	if _, err := certs.OpenCA(c.folder.in(rootFolder), nil); err != nil && exists(c.folder.in(rootFolder, certs.CAKeyFile)) {
+		return fmt.Errorf("new nodes need certificates: %w", err)
+	} else if err != nil {
 		return fmt.Errorf("new nodes need certificates: %w: put the folder %s back", err, rootFolder)
 	}
 	if keyring := c.folder.in(rootFolder, keyringFile); !exists(keyring) { // setup would create another
@@ -184,11 +186,16 @@ func (c *Grow) deliver(ctx context.Context, s *cli.Session, nodes, others []setu
 		_, err := p.deliver(ctx, s)
 		return err
 	}
+	// A removed node cannot join with its data.
+	returning := slices.DeleteFunc(slices.Clone(nodes), func(n setupNode) bool { return !c.folder.removed(n.name) })
+	if err := push(Push{Start: true, Empty: true}, returning); err != nil {
+		return err
+	}
 	if err := push(Push{Start: true}, nodes); err != nil {
 		return err
 	}
 	// The earlier nodes' machines, and those with only a gateway, need not be up for the cluster to grow.
-	earlier := slices.DeleteFunc(c.folder.existingNodes(), func(n setupNode) bool { return slices.ContainsFunc(nodes, n.sameName) })
+	earlier := slices.DeleteFunc(c.folder.currentNodes(), func(n setupNode) bool { return slices.ContainsFunc(nodes, n.sameName) })
 	gateways, err := new(Push).gatewayHosts(&c.folder)
 	if err == nil {
 		err = push(Push{Gateway: gateways}, earlier)
@@ -228,7 +235,8 @@ func (c *Grow) admit(ctx context.Context, s *cli.Session, out *cli.Printer, node
 		return checkJoined(res, nodes)
 	}); err != nil {
 		return fmt.Errorf("%w. Check the nodes' logs, and that they can reach each other's ports "+
-			"(docs/operating/requirements.md#ports). Then run this again", err)
+			"(docs/operating/requirements.md#ports). If a log says that the node was removed, stop it, and run "+
+			"\"%s push %s NAME --empty --start\". Then run this again", err, cli.Program, c.Dir)
 	}
 	// A new member needs a moment to learn the time. What is wrong after that is shown below.
 	const settle = 10 * time.Second

@@ -43,6 +43,10 @@ func TestGrowRefusesBeforeItChangesAnything(t *testing.T) {
 	refuses(t.TempDir(), valid, "name the folder")
 	check(t, os.Remove(d.in(rootFolder, keyringFile)), os.Remove(d.in(firstNode, keyringFile)))
 	refuses(d.Dir, valid, "need the cluster's keyring")
+	check(t, os.WriteFile(d.in(rootFolder, certs.CAKeyFile), nil, 0o600))
+	if err := (&Grow{folder: d.Setup}).checkFolder(t.Context(), nil); err == nil || strings.Contains(err.Error(), "put the folder") {
+		t.Errorf("for a key that is there: %v", err)
+	}
 	if err := os.Remove(d.in(rootFolder, certs.CAKeyFile)); err != nil {
 		t.Fatal(err)
 	}

@@ -73,6 +73,9 @@ func (c *Push) deliver(ctx context.Context, s *cli.Session) (results []delivery,
 	if folder.Dir, err = filepath.Abs(c.Dir); err != nil {
 		return nil, err
 	}
+	if c.Empty {
+		folder.returning = c.Names
+	}
 	names, err := c.selected(folder)
 	if err != nil {
 		return nil, err
@@ -88,6 +91,12 @@ func (c *Push) deliver(ctx context.Context, s *cli.Session) (results []delivery,
 	if !admin.UpdateKeyringCopies(ctx, s, folder.in(rootFolder, keyringFile)).Succeeded() {
 		return nil, errors.New("nothing was sent, because the keyrings in the folder differ: see the warning above")
 	}
+	updated, err := folder.followNodes(string(forGateways[gatewayAddr]))
+	if err != nil {
+		s.Warnf("the addresses in the folder may be out of date: %v", err)
+	} else if len(updated) > 0 && !s.JSON {
+		s.Out.Printf("The nodes have changed. Update the copies of %s, and restart their users.\n", cli.Both(updated))
+	}
 	var failed []string
 	report := func(name, host, result string, err error) {
 		d := delivery{Name: name, Host: host, Result: result}
@@ -99,7 +108,14 @@ func (c *Push) deliver(ctx context.Context, s *cli.Session) (results []delivery,
 		}
 	}
 	for _, name := range names {
+		if folder.removed(name) {
+			report(name, "", "skipped, as it was removed from the cluster", nil)
+			continue
+		}
 		host, result, err := c.pushNode(ctx, s, folder, name, forGateways)
+		if err == nil && c.Empty && exists(folder.removedMark(name)) {
+			err = plainfile.Remove(folder.removedMark(name))
+		}
 		report(name, host, result, err)
 	}
 	for _, host := range gateways {
@@ -147,6 +163,10 @@ func (c *Push) selected(folder *Setup) (names []string, err error) {
 	for _, name := range c.Names {
 		if !slices.Contains(names, name) {
 			return nil, cli.Usagef("NAME: %s has no node %q, only %q", folder.Dir, name, names)
+		}
+		if folder.removed(name) {
+			return nil, fmt.Errorf(`%s was removed from the cluster, and gets no keys: to add it again, stop it, and run `+
+				`"%s push %s %[1]s --empty --start". If it has joined again already, delete %[4]s`, name, cli.Program, folder.Dir, folder.removedMark(name))
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return len(c.Names) > 0 && !slices.Contains(c.Names, name) }), nil

@@ -36,8 +36,8 @@ func gatewayFiles(folder *Setup) (bundle, error) {
 	if err != nil {
 		return nil, err
 	}
-	nodes := folder.existingNodes()
-	if len(nodes) < len(folder.find("*/"+serveSettings)) { // push reports that node, and gateways must not forget it
+	nodes := folder.currentNodes()
+	if len(folder.existingNodes()) < len(folder.find("*/"+serveSettings)) { // push reports that node, and gateways must not forget it
 		nodes = nil
 	}
 	return bundle{gatewayAddr: []byte(addresses(nodes, requestPort)), gatewayCA: ca}, nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/admin"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
+	"github.com/keyquorum/keyquorum/internal/plainfile"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -77,6 +78,10 @@ func (c *Restore) Run(ctx context.Context, s *cli.Session) (err error) {
 		return err
 	}
 	s.Out.Printf("Restored the folder %s.\n", c.Dir)
+	if nodes == 1 {
+		s.Out.Paragraph("It has a single node. If nodes were added after this backup, a recovery founds a second cluster " +
+			"beside them: in that case stop this node, and follow docs/runbooks/disk-lost.md.")
+	}
 	if c.Start && started && isSingleUnitFolder(c.Dir) {
 		err = startUnit(ctx, singleUnit)
 	} else if c.Start && started {
@@ -86,7 +91,30 @@ func (c *Restore) Run(ctx context.Context, s *cli.Session) (err error) {
 	if err != nil {
 		return err
 	}
+	if plan == nil {
+		s.Out.Paragraph("Nothing was recovered. %s", c.nextStep(nodes))
+		return nil
+	}
 	return c.finish(ctx, s, d, b, plan)
+}
+
+// nextStep is for a restore of only the folder.
+func (c *Restore) nextStep(nodes int) string {
+	if nodes == 1 {
+		return "To recover a single node, continue with docs/runbooks/restore-single-node.md."
+	}
+	return fmt.Sprintf(`If the cluster still runs, start a lost node with "%s push %s NAME --empty --start" `+
+		"(docs/runbooks/disk-lost.md). If it is lost, continue with docs/runbooks/recover-cluster.md.", cli.Program, c.Dir)
+}
+
+// checkNotGrown refuses to recover a single node in the unit's folder, if that has had more nodes.
+func (c *Restore) checkNotGrown() error {
+	mark, _ := plainfile.Read(unitMark(), cli.MaxInput, nil) // a new machine has none
+	if addr := variable(mark, grownMark); addr != "" && (c.Dir == packaged(nodeData) || isSingleUnitFolder(c.Dir)) {
+		return fmt.Errorf("the archive has one node, but this machine's cluster has grown to %s, and a recovery would found a second one: "+
+			"leave out the flags, and follow docs/runbooks/disk-lost.md. If all those nodes are gone for good, delete %s", cli.Clean(addr), unitMark())
+	}
+	return nil
 }
 
 // plan returns the recovery that the flags ask for; nil if they ask only for the folder.
@@ -102,6 +130,9 @@ func (c *Restore) plan(s *cli.Session, b *admin.CheckedBackup, nodes int, starte
 	case !c.recovers():
 		return nil, nil
 	}
+	if err := c.checkNotGrown(); err != nil {
+		return nil, err
+	}
 	plan, err := c.Plan(b)
 	if err != nil {
 		return nil, err
@@ -116,11 +147,6 @@ func (c *Restore) plan(s *cli.Session, b *admin.CheckedBackup, nodes int, starte
 
 // finish says the next step, or with --start sees the recovery through.
 func (c *Restore) finish(ctx context.Context, s *cli.Session, d *startDir, b *admin.CheckedBackup, plan *v1.RecoveryPlan) error {
-	if plan == nil {
-		s.Out.Paragraph("Nothing was recovered. If the cluster still runs, continue with docs/runbooks/node-down.md. If it is " +
-			"lost, continue with docs/runbooks/recover-cluster.md, or for a single node with restore-single-node.md.")
-		return nil
-	}
 	if !c.Start {
 		start := cli.Invoked() + " start " + c.Dir
 		if isSingleUnitFolder(c.Dir) {

@@ -30,6 +30,9 @@ type Setup struct {
 	IfMissing bool     `percall:"" help:"Keep existing files, and create what is missing. If this adds nodes, their addresses are added to the clients' settings. Nodes' copies of the keyring from before a rotation are replaced."`
 
 	cli.Format
+
+	// returning has the nodes that count although they were removed.
+	returning []string
 }
 
 // CreatesSettings is part of cli.SettingsCreator.
@@ -414,7 +417,7 @@ func (c *Setup) explain(out *cli.Printer, nodes []setupNode, updated []string) {
 		out.Printf("Without ssh or the package, see docs/operating/push.md.\n")
 	}
 	if len(updated) > 0 {
-		out.Printf("They join by themselves. These files now list all nodes; update any copies:\n")
+		out.Printf("They join by themselves, once the cluster is founded. These files now list all nodes; update any copies:\n")
 		for _, path := range updated {
 			out.Printf("  %s\n", path)
 		}

@@ -169,19 +169,3 @@ func (c *Setup) plannedNodes() ([]setupNode, error) {
 	}
 	return nodes, nil
 }
-
-// updateAddresses points the clients, and the node of start, at all nodes that have a folder. It returns the clients'
-// files.
-func (c *Setup) updateAddresses() (files []string, err error) {
-	nodes := c.existingNodes()
-	addr := addresses(nodes, requestPort)
-	files = c.find("*/" + clientFile)
-	for _, path := range files {
-		err = errors.Join(err, updateSettingsFile(path, [2]string{"addr", addr}))
-	}
-	if own := c.in(firstNode, serveSettings); exists(c.in(startFile)) && exists(own) {
-		err = errors.Join(err, updateSettingsFile(own, [2]string{"join", addresses(nodes, gossipPort)}))
-	}
-	err = errors.Join(err, setVariable(c.in(appEnvFile), addrVariable, requestURLs(nodes)))
-	return append(files, c.find(appEnvFile)...), err
-}

@@ -43,11 +43,13 @@ func (d *startDir) markMachine(log *slog.Logger) {
 	}
 }
 
+const markText = "This file keeps \"keyquorum start\" from founding a second cluster here.\n"
+
 func writeMark(path string) error {
 	if isFile(path) {
 		return nil
 	}
-	return plainfile.WriteNew(path, []byte("This file keeps \"keyquorum start\" from founding a second cluster here.\n"), 0o600)
+	return plainfile.WriteNew(path, []byte(markText), 0o600)
 }
 
 // isFile differs from exists in a folder that this user cannot enter.
@@ -66,7 +68,8 @@ func (d *startDir) checkNotMoved() error {
 	moved := d.movedTo()
 	if (d.Dir == packaged(nodeData) || isSingleUnitFolder(d.Dir)) && moved == "" && isFile(unitMark()) {
 		return fmt.Errorf(`this machine had a cluster, but %[1]s has no %[2]s: stop the unit keyquorum-single, and mount or move `+
-			`the folder back. If it is lost, run "keyquorum restore BACKUP %[1]s" (docs/runbooks/restore-single-node.md). `+
+			`the folder back. If it is lost, run "keyquorum restore BACKUP %[1]s": see docs/runbooks/disk-lost.md if the cluster `+
+			`has other nodes, and restore-single-node.md if not. `+
 			`To begin anew, with other keys and no sessions, empty the folder and delete %[3]s`, d.Dir, startFile, unitMark())
 	}
 	if moved != "" {

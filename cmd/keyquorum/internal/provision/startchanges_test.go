@@ -126,7 +126,7 @@ func TestTheUnitFoundsNoSecondCluster(t *testing.T) {
 	check(t, d.save(d.state))
 	start()
 	check(t, os.RemoveAll(d.Dir))
-	testkit.Contains(t, start(), "this machine had a cluster", "keyquorum restore", "delete "+unitMark())
+	testkit.Contains(t, start(), "this machine had a cluster", "keyquorum restore", "disk-lost.md", "delete "+unitMark())
 	if exists(d.in(rootFolder)) {
 		t.Fatal("a new CA was created")
 	}

@@ -239,9 +239,10 @@ func (d *startDir) checkIntact(serve *run.Serve) error {
 			"another node or a backup. For a new cluster, name another folder", own, d.in(rootFolder, keyringFile))
 	}
 	if d.established() && !d.grown() && !cli.HasNode(serve.DataDir) && !d.recoveryIsDue() {
-		return fmt.Errorf(`the node's data is missing from %s: check that its disk is mounted. If it is lost, restore it `+
-			`from a backup (docs/runbooks/restore-single-node.md). If the cluster has other nodes, run `+
-			`"keyquorum serve --config %s" once, which rejoins them. For a new cluster, name another folder`,
+		return fmt.Errorf(`the node's data is missing from %s: check that its disk is mounted. If it is lost, and the cluster `+
+			`has other nodes, even ones that this folder lacks, see docs/runbooks/disk-lost.md, or run "keyquorum serve --config %s" `+
+			`once, which rejoins them. Only if it has none, restore it from a backup (docs/runbooks/restore-single-node.md). `+
+			`For a new cluster, name another folder`,
 			serve.DataDir, d.in(firstNode, serveSettings))
 	}
 	return nil
