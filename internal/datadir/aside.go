@@ -32,7 +32,7 @@ func SetAside(path string, owner int) (aside string, err error) {
 		return "", err
 	}
 	defer root.Close()
-	names, err := contentOf(root, owner)
+	names, err := dataEntries(root, owner)
 	if err == nil && len(names) > 0 {
 		aside = asidePrefix + time.Now().UTC().Format("20060102T150405.000Z")
 		err = moveInto(root, aside, names, owner)
@@ -45,9 +45,9 @@ func SetAside(path string, owner int) (aside string, err error) {
 	return filepath.Join(path, aside), nil
 }
 
-// contentOf returns the names to set aside. The store is the last: a directory that was emptied half way is refused at
+// dataEntries returns the names to set aside. The store is the last: a directory that was emptied half way is refused at
 // a start, and is still recognized here.
-func contentOf(root *os.Root, owner int) (names []string, err error) {
+func dataEntries(root *os.Root, owner int) (names []string, err error) {
 	info, err := root.Stat(".")
 	if err != nil {
 		return nil, err
