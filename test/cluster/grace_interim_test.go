@@ -261,7 +261,7 @@ func withoutKept(next roundTrip) roundTrip {
 		}
 		var req v1.VerifyRequest
 		body, err := io.ReadAll(r.Body)
-		if err = errors.Join(err, proto.Unmarshal(body, &req)); err != nil {
+		if err := errors.Join(err, proto.Unmarshal(body, &req)); err != nil {
 			return nil, err
 		}
 		req.CallerId = nil

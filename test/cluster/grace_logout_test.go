@@ -186,7 +186,7 @@ func TestGraceReturnsAfterAFailedLogoutOnlyWithALaterRefresh(t *testing.T) {
 }
 
 func TestGracePassesToASessionThatReplacesAnotherWithoutALease(t *testing.T) {
-	inFront(t, func(t *testing.T, f *front) {
+	inFront(t, func(_ *testing.T, f *front) {
 		cached := f.login("ada", "phone")
 		f.loseLease()
 		interim := f.login("ada", "phone")

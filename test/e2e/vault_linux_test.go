@@ -144,8 +144,8 @@ func TestTheUnitGetsItsKeyringFromVault(t *testing.T) {
 	v, dir := machineWithVault(t)
 	mustBash(t, dir, `keyquorum setup cluster --node n1=127.0.0.1
 		install -o keyquorum -g keyquorum -m 0600 cluster/n1/{keyring,tls.crt,tls.key,ca.crt} /etc/keyquorum`)
-	environ := []string{"KEYQUORUM_CONFIG=" + filepath.Join(dir, "cluster/operator/client.yaml")}
-	keyring := filepath.Join(dir, "cluster/root/keyring")
+	environ := []string{"KEYQUORUM_CONFIG=" + filepath.Join(dir, "cluster", "operator", "client.yaml")}
+	keyring := filepath.Join(dir, "cluster", "root", "keyring")
 	configure := func(keyring, data string) {
 		succeed(t, os.WriteFile("/etc/keyquorum/serve.yaml", []byte("name: n1\ntls-cert: /etc/keyquorum/tls.crt\ntls-key: /etc/keyquorum/tls.key\n"+
 			"tls-ca: /etc/keyquorum/ca.crt\ndata-dir: "+data+"\n"+keyring), 0o644))

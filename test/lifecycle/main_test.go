@@ -6,7 +6,6 @@ package lifecycle
 
 import (
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
@@ -17,15 +16,4 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	os.Exit(testkit.RealTime(m))
-}
-
-// documented returns the indented commands in a section of a page in docs.
-func documented(t testing.TB, page, heading string, want int) []string {
-	t.Helper()
-	text := strings.Join(testkit.ReadPage(t, "docs/"+page).Code(t, heading, ""), "")
-	commands := strings.Split(strings.TrimSpace(text), "\n")
-	if len(commands) != want {
-		t.Fatalf("%s, %s: want %d commands, got %q", page, heading, want, commands)
-	}
-	return commands
 }
