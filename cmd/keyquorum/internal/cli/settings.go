@@ -63,11 +63,11 @@ func (s *settings) apply(kctx *kong.Context) error {
 	if kctx.Error != nil {
 		s.faults = append(s.faults, kctx.Error.Error())
 	}
-	if path, where := s.configPath(kctx); path != "" && !isCommand[SelfContained](kctx.Selected()) {
+	if path, where := s.configPath(kctx); path != "" {
 		switch err := s.readFile(path); {
 		case err == nil:
 			s.path = path
-		case errors.Is(err, fs.ErrNotExist) && where == envName(configFlag) && isCommand[SettingsCreator](kctx.Selected()):
+		case errors.Is(err, fs.ErrNotExist) && where == envName(configFlag) && createsSettings(kctx.Selected()):
 		default:
 			s.fault(where, err.Error())
 		}
@@ -96,15 +96,12 @@ func (s *settings) apply(kctx *kong.Context) error {
 	return nil
 }
 
-// SelfContained is a Command that reads no settings file, and so also runs if that is missing.
-type SelfContained interface{ IgnoresSettings() }
-
 // SettingsCreator is a Command that also runs if the file in KEYQUORUM_CONFIG is missing, as it may be about to create it.
 type SettingsCreator interface{ CreatesSettings() }
 
-func isCommand[Kind any](node *kong.Node) (yes bool) {
+func createsSettings(node *kong.Node) (yes bool) {
 	if node != nil {
-		_, yes = node.Target.Addr().Interface().(Kind)
+		_, yes = reflect.TypeAssert[SettingsCreator](node.Target.Addr())
 	}
 	return yes
 }

@@ -225,7 +225,7 @@ func (c *Grow) admit(ctx context.Context, s *cli.Session, out *cli.Printer, node
 			return err
 		}
 		if res.GetWantedVoters() == 1 && len(res.GetMembers()) > 1 {
-			wanted := uint32(fsm.DefaultSettings().WantedVoters) //nolint:gosec // at most 9
+			wanted := uint32(fsm.DefaultSettings().WantedVoters)
 			if _, err := status.Client.UpdateSettings(ctx, &v1.UpdateSettingsRequest{Settings: &v1.Settings{WantedVoters: &wanted}}); err != nil {
 				return fmt.Errorf("raise wanted-voters: %w", err)
 			}

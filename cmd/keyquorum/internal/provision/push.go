@@ -97,6 +97,11 @@ func (c *Push) deliver(ctx context.Context, s *cli.Session) (results []delivery,
 	} else if len(updated) > 0 && !s.JSON {
 		s.Out.Printf("The nodes have changed. Update the copies of %s, and restart their users.\n", cli.Both(updated))
 	}
+	return c.sendAll(ctx, s, folder, names, gateways, forGateways)
+}
+
+// sendAll serves the nodes, the gateways' hosts and this machine. It goes on after a failure.
+func (c *Push) sendAll(ctx context.Context, s *cli.Session, folder *Setup, names, gateways []string, forGateways bundle) (results []delivery, err error) {
 	var failed []string
 	report := func(name, host, result string, err error) {
 		d := delivery{Name: name, Host: host, Result: result}

@@ -27,8 +27,8 @@ type Restore struct {
 // recoveryTime is how long a recovery may take. It waits for the old cluster's leases to expire.
 const recoveryTime = 5 * time.Minute
 
-// IgnoresSettings is part of cli.SelfContained. KEYQUORUM_CONFIG usually names one of the lost files.
-func (*Restore) IgnoresSettings() {}
+// CreatesSettings is part of cli.SettingsCreator. KEYQUORUM_CONFIG usually names one of the lost files.
+func (*Restore) CreatesSettings() {}
 
 func (c *Restore) recovers() bool { return c.Chosen() || c.RevokeAllAPITokens }
 
