@@ -12,10 +12,11 @@ import (
 func TestASnapshotThatDoesNotFitLeavesNothing(t *testing.T) {
 	m := start(t, t.TempDir())
 	sink := m.sink(20)
+	const limit = 16 << 20 // it also applies to the log of opened files that `go test` keeps, which has megabytes
 	var was syscall.Rlimit
 	must(t, syscall.Getrlimit(syscall.RLIMIT_FSIZE, &was))
-	must(t, syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 64 << 10, Max: was.Max}))
-	_, err := sink.Write(bytes.Repeat([]byte("x"), 1<<20))
+	must(t, syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: limit, Max: was.Max}))
+	_, err := sink.Write(bytes.Repeat([]byte("x"), 2*limit))
 	_ = sink.Cancel()
 	must(t, syscall.Setrlimit(syscall.RLIMIT_FSIZE, &was))
 	if err == nil {
