@@ -48,9 +48,9 @@ func TestRestoreChecksTheArchiveAndTheFolder(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	(&shell{t: t}).must(0, "keyring", "init", filepath.Join(dir, "keyring"))
-	sh := at(t, serveNode(t, dir, "old").rpc)
-	sh.must(0, "init", "--wait", "20s")
-	saved := sh.must(0, "backup", "create").out
+	old := at(t, serveNode(t, dir, "old").rpc)
+	old.must(0, "init", "--wait", "20s")
+	saved := old.must(0, "backup", "create").out
 	good := []entry{
 		{"c/keyquorum.backup", saved},
 		{"c/root/ca.crt", "ours"},
@@ -60,7 +60,8 @@ func TestRestoreChecksTheArchiveAndTheFolder(t *testing.T) {
 	}
 	with := func(more ...entry) string { return archiveOf(slices.Concat(good, more)...) }
 	target := filepath.Join(t.TempDir(), "cluster")
-	line := "restore - " + target + " --config lost.yaml"
+	line := "restore - " + target
+	sh := &shell{t: t, env: map[string]string{"KEYQUORUM_CONFIG": filepath.Join(target, "operator", "client.yaml")}} // one of the lost files
 	var many []entry
 	for i, full := 0, strings.Repeat("x", 1<<20); i < 65; i++ {
 		many = append(many, entry{fmt.Sprint("c/", i), full})
@@ -109,6 +110,6 @@ func TestRestoreChecksTheArchiveAndTheFolder(t *testing.T) {
 
 	archive := filepath.Join(dir, "cluster.tar.gz")
 	os.WriteFile(archive, []byte(with()), 0o600)
-	wants(t, sh.must(0, "backup", "show", archive).out, "in an archive, with 4 files")
-	wants(t, sh.must(1, "backup", "create", "--output", archive).errors, "name another file")
+	wants(t, old.must(0, "backup", "show", archive).out, "in an archive, with 4 files")
+	wants(t, old.must(1, "backup", "create", "--output", archive).errors, "name another file")
 }
