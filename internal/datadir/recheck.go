@@ -11,7 +11,7 @@ import (
 
 // Recheck returns why the next start would refuse the directory, or would not find this member in it. A running member does
 // not notice by itself, as its files stay open. Recheck changes nothing, does not read the store or the snapshots, and can be called
-// concurrently with all methods but Close.
+// concurrently with all methods.
 func (d *Dir) Recheck() error {
 	if err := d.recheck(); err != nil {
 		return fmt.Errorf("data directory %s: %w", d.path, err)

@@ -51,8 +51,20 @@ func (s *Server) keepChecking(ctx context.Context) {
 }
 
 // CheckNextStart checks the data directory and the settings now, as Run does at intervals. What would stop the next start is in the
-// node's status from then on, and is logged once.
+// node's status from then on, and is logged once. It returns when ctx ends, even if a disk hangs, because the node must then exit.
 func (s *Server) CheckNextStart(ctx context.Context) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		s.checkMachine(ctx)
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+func (s *Server) checkMachine(ctx context.Context) {
 	s.next.mu.Lock()
 	defer s.next.mu.Unlock()
 	found, before := s.checkSettings(ctx), s.next.NextStart()
