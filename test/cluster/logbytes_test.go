@@ -38,6 +38,8 @@ func TestTheLogIsLimitedInBytes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			in(t, func(t *testing.T) {
 				c := cluster.New(t, 3, cluster.Options{Config: func(cfg *node.Config) { cfg.SnapshotBytes = uint64(setting) }})
+				// Raft refuses a snapshot that falls due while a member is being added. The node tries again after 5 s.
+				time.Sleep(5 * time.Second)
 				leader, away := c.Leader(), c.Follower()
 				for range sessions {
 					newHandset(t, leader, &v1.LoginRequest{User: "ada", Claims: roleClaim(strings.Repeat("x", claims))})
