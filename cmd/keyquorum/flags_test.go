@@ -58,7 +58,7 @@ func (f modelFlag) samples() (a, b sample) {
 		return sample{"2 MB", "2000000"}, sample{"1Mi", "1048576"}
 	case f.Tag.Get("form") == "hostport":
 		return sample{"a:1", "a:1"}, sample{"b:2", "b:2"}
-	case f.Target.CanInt() || f.Target.CanUint() || kind == reflect.TypeFor[*int]():
+	case f.Target.CanInt() || f.Target.CanUint() || kind == reflect.TypeFor[*int]() || kind == reflect.TypeFor[*uint32]():
 		return sample{"010", "10"}, sample{"9", "9"}
 	}
 	return sample{"a", "a"}, sample{"b", "b"}

@@ -108,7 +108,6 @@ var foreign = regexp.MustCompile(
 func (s *settings) checkVariables(environ, args []string) {
 	names := maps.Clone(s.names)
 	names["api-token"] = true                          // see apiTokenEnv
-	names["ssh"] = true                                // push reads it; a settings file cannot set it
 	names["app-url"], names["app-secret"] = true, true // for applications, in app.env
 	var read []string
 	for flag, isSetting := range names {

@@ -36,7 +36,7 @@ type Push struct {
 // Remote has the flag of the commands that reach other machines. A settings file cannot set it, because root reads
 // settings files that a service can write.
 type Remote struct {
-	SSH string `name:"ssh" percall:"" placeholder:"COMMAND" help:"The program that runs a command on another machine, with its options, separated by spaces. Default: KEYQUORUM_SSH, or ssh."`
+	SSH string `name:"ssh" percall:"" placeholder:"COMMAND" help:"The program that runs a command on another machine, with its options, separated by spaces. Default: ssh."`
 }
 
 func (c *Push) Check() (faults []string) {
@@ -117,14 +117,14 @@ func (c *Push) sendAll(ctx context.Context, s *cli.Session, folder *Setup, names
 			report(name, "", "skipped, as it was removed from the cluster", nil)
 			continue
 		}
-		host, result, err := c.pushNode(ctx, s, folder, name, forGateways)
+		host, result, err := c.pushNode(ctx, folder, name, forGateways)
 		if err == nil && c.Empty && exists(folder.removedMark(name)) {
 			err = plainfile.Remove(folder.removedMark(name))
 		}
 		report(name, host, result, err)
 	}
 	for _, host := range gateways {
-		result, err := c.send(ctx, s, host, forGateways)
+		result, err := c.send(ctx, host, forGateways)
 		report("gateway", host, result, err)
 	}
 	if result, err := updateGateway(ctx, forGateways, false); result != "" || err != nil {
@@ -198,7 +198,7 @@ func readNodeFiles(dir string) (bundle, error) {
 	return files, nil
 }
 
-func (c *Push) pushNode(ctx context.Context, s *cli.Session, folder *Setup, name string, forGateways bundle) (host, result string, err error) {
+func (c *Push) pushNode(ctx context.Context, folder *Setup, name string, forGateways bundle) (host, result string, err error) {
 	settings, err := readSettingsFile(filepath.Join(folder.folder(name), serveSettings))
 	if err != nil {
 		return "", "", err
@@ -223,7 +223,7 @@ func (c *Push) pushNode(ctx context.Context, s *cli.Session, folder *Setup, name
 	if c.Empty {
 		flags = append(flags, "--empty")
 	}
-	result, err = c.send(ctx, s, host, files, flags...)
+	result, err = c.send(ctx, host, files, flags...)
 	return host, result, err
 }
 
@@ -257,14 +257,13 @@ const asRoot = `sh -c '[ "$(id -u)" = 0 ] || set -- sudo -n "$@"; exec "$@"' sh 
 
 // send runs install on a machine, and returns what that prints. The host must have passed certs.CheckHost, so that it
 // cannot be an option. Nothing else from the folder is on the command line.
-func (c *Push) send(ctx context.Context, s *cli.Session, host string, files bundle, flags ...string) (string, error) {
+func (c *Push) send(ctx context.Context, host string, files bundle, flags ...string) (string, error) {
 	input, err := json.Marshal(files)
 	if err != nil {
 		return "", err
 	}
 	var out, errs bytes.Buffer
-	fromEnv, _ := s.Env("KEYQUORUM_SSH")
-	ssh := strings.Fields(cmp.Or(strings.TrimSpace(c.SSH), strings.TrimSpace(fromEnv), "ssh"))
+	ssh := strings.Fields(cmp.Or(strings.TrimSpace(c.SSH), "ssh"))
 	install := asRoot + strings.Join(append([]string{cli.Program, "install"}, flags...), " ")
 	cmd := exec.CommandContext(ctx, ssh[0], append(ssh[1:], host, install)...) //nolint:gosec // the operator names the program
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = bytes.NewReader(input), &out, &errs, time.Second

@@ -41,7 +41,6 @@ func newFleet(t *testing.T) *fleet {
 		f.ok(os.Chmod(f.in("bin", name), 0o700))
 	}
 	t.Setenv("B", f.base)
-	t.Setenv("KEYQUORUM_SSH", f.in("bin", "ssh"))
 	t.Setenv("PATH", f.in("bin")+":"+os.Getenv("PATH"))
 	root, wasRoot, service := machineRoot, isRoot, serviceUser
 	t.Cleanup(func() { machineRoot, isRoot, serviceUser = root, wasRoot, service })
@@ -296,4 +295,10 @@ func TestAProcessFromBeforeAnUpgradeGetsNoSignal(t *testing.T) {
 	if ran := textAt(t, f.in("systemctl")); ran != "reload keyquorum\n" {
 		t.Errorf("ran %q", ran)
 	}
+}
+
+func TestPushRunsTheProgramThatTheFlagNames(t *testing.T) {
+	f := newFleet(t)
+	f.run(1, nil, "push", f.dir, "--ssh", "false")
+	f.run(0, nil, "push", f.dir, "--ssh", "env OPTION=1 ssh")
 }
