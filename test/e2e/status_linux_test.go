@@ -30,8 +30,12 @@ func succeed(t *testing.T, errs ...error) {
 
 // isolate gives the test's goroutine, and the programs that it starts, a network and mounts of their own. Other goroutines
 // keep those of the machine.
+//
+// The test must not be parallel. Its thread ends with it, and Linux then kills all nodes that this thread has started, also
+// for other tests.
 func isolate(t *testing.T) {
 	t.Helper()
+	t.Setenv("KQ_ISOLATED", "1") // panics in a parallel test
 	ip := testkit.Program(t, "ip")
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: it creates namespaces")
@@ -223,7 +227,6 @@ func TestStatusWithoutAQuorum(t *testing.T) {
 // As with "kubectl port-forward", the operator's machine reaches one node, at another address than the node's own.
 func TestStatusThroughAForwardedPort(t *testing.T) {
 	testkit.Full(t)
-	t.Parallel()
 	c := e2e.Start(t, 3)
 	to, other := c.Followers()[0], c.Followers()[1]
 	isolate(t)

@@ -138,7 +138,6 @@ func awaitLog(t *testing.T, p *process.Process, text string) {
 }
 
 func TestTheUnitGetsItsKeyringFromVault(t *testing.T) {
-	t.Parallel()
 	testkit.Program(t, "setpriv")
 	unit := string(contentOf(t, testkit.Root("deploy/packages/keyquorum.service")))
 	v, dir := machineWithVault(t)
@@ -199,7 +198,6 @@ func TestTheUnitGetsItsKeyringFromVault(t *testing.T) {
 }
 
 func TestTheImageGetsItsKeyringFromVault(t *testing.T) {
-	t.Parallel()
 	name := image.Build(t, fmt.Sprintf("keyquorum-vault-%d", os.Getpid()))
 	defer run(t, "docker", "rmi", name)
 	v, dir := machineWithVault(t)
