@@ -12,13 +12,16 @@ import (
 // unpackingSSH makes a folder of each host, and notes a request to start its node.
 const unpackingSSH = `test ! -e "$1.down"
 mkdir -p "$1"
-test -e "$1/started" || tar -xC "$1"
+test -e "$1/started" || jq -r 'to_entries[] | "\(.key) \(.value)"' | while read -r name text; do
+  (umask 077; echo "$text" | base64 -d >"$1/${name##*/}")
+done
 case $2 in *--start) touch "$1/started" ;; esac
 `
 
 func TestStartGrowsToThreeNodesAsDocumented(t *testing.T) {
 	testkit.Full(t)
 	t.Parallel()
+	testkit.Program(t, "jq")
 	s := newStartSite(t)
 	s.check(os.WriteFile(s.dir+"/ssh", []byte(unpackingSSH), 0o600))
 	grow := testkit.ReadPage(t, "docs/operating/growing.md").Code(t, "Steps", "sh")[0]
