@@ -5,6 +5,7 @@ phase   has a number, which is odd during an outage. A request may then get no a
 
 It prints a line for each event: who, and what. A line that begins with FAILED fails the test.
 """
+import contextlib
 import http.client
 import http.server
 import itertools
@@ -16,10 +17,13 @@ import time
 
 LOGIN = "/login?ttl=3&user="  # tokens last 3 s
 PAUSE = 0.1
-# It logs in once, and the relay judges its requests.
+# It logs in once, and the relay judges its requests. Chromium can abort one when a machine's link comes or goes.
 PAGE = """<!doctype html><script type="module">
 await fetch('%sada', {method: 'POST'})
-for (;;) await fetch('/me').then(r => r.text()).finally(() => new Promise(go => setTimeout(go, 200)))
+for (;;) {
+  await fetch('/me').then(r => r.text()).catch(console.error)
+  await new Promise(go => setTimeout(go, 200))
+}
 </script>""" % LOGIN
 
 
@@ -129,6 +133,10 @@ class Relay(http.server.BaseHTTPRequestHandler):
             self.send_header("Set-Cookie", cookie)
         self.end_headers()
         self.wfile.write(body)
+
+    def handle(self):
+        with contextlib.suppress(ConnectionError):  # the browser has aborted its request
+            super().handle()
 
     def log_message(self, *_):
         pass
