@@ -17,7 +17,7 @@ import time
 
 LOGIN = "/login?ttl=3&user="  # tokens last 3 s
 PAUSE = 0.1
-# It logs in once, and the relay judges its requests. Chromium can abort one when a machine's link comes or goes.
+# It logs in once, and the relay judges its requests. So the page goes on after a fetch that Chromium rejects.
 PAGE = """<!doctype html><script type="module">
 await fetch('%sada', {method: 'POST'})
 for (;;) {
