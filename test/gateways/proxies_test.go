@@ -18,6 +18,10 @@ type proxy struct {
 	measured bool
 	// released takes the files of the first release, from testdata/released.
 	released bool
+	// folder has the files, if they are not today's.
+	folder string
+	// appServesDevices is for proxies that cannot route to the gateway.
+	appServesDevices bool
 	// dropsCookies has an application that does not echo refreshed cookies.
 	dropsCookies bool
 }
@@ -69,8 +73,8 @@ var proxies = []proxy{
 	{name: "Traefik", files: []string{"traefik.yaml"}, standIn: traefik},
 	{name: "Envoy", files: []string{"envoy.yaml"}, standIn: envoy},
 	{name: "Envoy Gateway", files: []string{"envoy-gateway.yaml"}, standIn: envoyGateway},
-	{name: "Istio", files: []string{"istio.yaml", "istio-mesh.yaml"}, standIn: istio},
+	{name: "Istio", files: []string{"istio.yaml", "istio-mesh.yaml"}, standIn: istio, appServesDevices: true},
 	{name: "Kong", files: []string{"kong.yaml"}, standIn: kong},
 	{name: "APISIX", files: []string{"apisix.yaml", "apisix-config.yaml"}, standIn: apisix},
-	{name: "ingress-nginx", files: []string{"ingress-nginx.yaml"}, standIn: ingressNginx},
+	{name: "ingress-nginx", files: []string{"ingress-nginx.yaml"}, standIn: ingressNginx, appServesDevices: true},
 }

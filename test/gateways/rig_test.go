@@ -5,6 +5,7 @@
 package gateways_test
 
 import (
+	"cmp"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -83,7 +84,7 @@ func (p proxy) path(file string) string {
 	if p.released {
 		return "testdata/released/" + file
 	}
-	return testkit.Root("docs/examples/proxies", file)
+	return filepath.Join(cmp.Or(p.folder, testkit.Root("docs/examples/proxies")), file)
 }
 
 // startGateway runs the command that the proxy's configuration names, with some more rules.

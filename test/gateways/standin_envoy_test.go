@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"net"
 	"net/http"
+	"regexp"
 	"strings"
 )
 
@@ -23,6 +24,7 @@ func (p envoyPatterns) names() (all names) {
 type envoyRoute struct {
 	Match struct {
 		Prefix  string
+		Path    struct{ Regex string } `yaml:"safe_regex"`
 		Headers []struct {
 			Name    string
 			Present bool                   `yaml:"present_match"`
@@ -45,6 +47,9 @@ func (e envoyRoute) matches(r *http.Request) bool {
 		if value == "" || !h.Present && value != h.Value.Exact {
 			return false
 		}
+	}
+	if pattern := e.Match.Path.Regex; pattern != "" {
+		return regexp.MustCompile("^(" + pattern + ")$").MatchString(r.URL.EscapedPath())
 	}
 	return strings.HasPrefix(r.URL.RequestURI(), e.Match.Prefix)
 }

@@ -34,9 +34,11 @@ type envoyGatewayResource struct {
 		Parents []envoyGatewayRef `yaml:"parentRefs"`
 		Targets []envoyGatewayRef `yaml:"targetRefs"`
 		Rules   []struct {
-			Matches, Filters []struct{}
-			Backends         []envoyGatewayRef `yaml:"backendRefs"`
+			Matches  []struct{ Path struct{ Type, Value string } }
+			Filters  []struct{}
+			Backends []envoyGatewayRef `yaml:"backendRefs"`
 		}
+		From []struct{ Kind, Namespace string }
 		Auth struct {
 			OnError int   `yaml:"statusOnError"`
 			Request names `yaml:"headersToExtAuth"`
@@ -64,11 +66,31 @@ func (e envoyGatewayResource) targets(other envoyGatewayResource) bool {
 		slices.Contains(e.Spec.Targets, envoyGatewayRef{Kind: other.Kind, Name: other.Metadata.Name})
 }
 
+func (e envoyGatewayResource) grants(other envoyGatewayResource) bool {
+	return slices.Contains(e.Spec.From, struct{ Kind, Namespace string }{other.Kind, other.Metadata.Namespace})
+}
+
+// before serves the paths of a route. Exact ones take precedence over those of other routes.
+func (e envoyGatewayResource) before(r *rig, next http.Handler) http.Handler {
+	var paths []string
+	rule := e.Spec.Rules[0]
+	for _, match := range rule.Matches {
+		r.modelled(match.Path.Type == "Exact" && len(e.Spec.Rules) == 1 && len(rule.Filters) == 0, "one rule with exact paths")
+		paths = append(paths, match.Path.Value)
+	}
+	return routed(pathIsOneOf(paths), upstream("127.0.0.1:"+rule.Backends[0].Port), next)
+}
+
 // envoyGateway follows internal/xds/translator, which configures Envoy. It serves every host, and normalizes no path.
 func envoyGateway(r *rig) http.Handler {
+	var device envoyGatewayResource
 	kinds := make(map[string]envoyGatewayResource)
 	for _, resource := range documents[envoyGatewayResource](r, "envoy-gateway.yaml") {
-		kinds[resource.Kind] = resource
+		if resource.Kind == "HTTPRoute" && len(resource.Spec.Rules[0].Matches) > 0 {
+			device = resource
+		} else {
+			kinds[resource.Kind] = resource
+		}
 	}
 	gateway, route, security, traffic := kinds["Gateway"], kinds["HTTPRoute"], kinds["SecurityPolicy"], kinds["ClientTrafficPolicy"]
 	rule := route.Spec.Rules[0]
@@ -85,6 +107,9 @@ func envoyGateway(r *rig) http.Handler {
 	handler = ownCORS{
 		origins: c.Origins, methods: c.Methods, headers: c.Headers, credentials: c.Credentials, anyOrigin: true,
 	}.before(handler)
+	r.modelled(device.Spec.Parents[0].Name == gateway.Metadata.Name && !security.targets(device), "a route without a policy")
+	r.modelled(kinds["ReferenceGrant"].grants(device) && kinds["ReferenceGrant"].grants(security), "permitted references")
+	handler = device.before(r, handler)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		headers.Early.apply(req.Header)
 		withoutNamedHeaders(handler).ServeHTTP(&lateWriter{w, headers.Late.apply}, req)

@@ -36,7 +36,7 @@ func ingressNginx(r *rig) http.Handler {
 
 	copied := list(get("auth-response-headers"))
 	auth := subrequest{
-		url: get("auth-url"), convention: inOriginalHeaders, onError: 500, hide5xx: true,
+		url: get("auth-url"), convention: inOriginalHeaders, onError: 500, hide5xx: true, hideRedirects: true,
 		toGateway: everyName, toApplication: copied, cleared: copied,
 		onAllow: names{"Set-Cookie"}, onDeny: names{"WWW-Authenticate"},
 	}

@@ -8,6 +8,8 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
+	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,27 +18,42 @@ import (
 )
 
 type kongService struct {
-	URL     string
-	Routes  []struct{ Paths []string }
+	URL    string
+	Routes []struct {
+		Paths []string
+		Strip *bool `yaml:"strip_path"`
+	}
 	Plugins []struct {
 		Name   string
 		Config map[string][]string
 	}
 }
 
-// kong runs the configuration's Lua code for each request, through testdata/kong.lua.
+// kong follows kong/router, which prefers a regular expression to a prefix, and normalizes the path for it.
 func kong(r *rig) http.Handler {
-	lua := testkit.Program(r, "lua5.3")
 	services := documents[struct{ Services []kongService }](r, "kong.yaml")[0].Services
-	routes, plugin := services[0].Routes, services[0].Plugins[0]
-	r.modelled(len(services) == 1 && slices.Equal(routes[0].Paths, []string{"/"}), "one service for all paths")
+	device, route := services[0], services[0].Routes[0]
+	pattern, ok := strings.CutPrefix(route.Paths[0], "~")
+	r.modelled(ok && route.Strip != nil && !*route.Strip && len(device.Plugins) == 0, "a plain service for a pattern")
+	r.modelled(len(services) == 2 && slices.Equal(services[1].Routes[0].Paths, []string{"/"}), "a service for all paths")
+	paths := regexp.MustCompile("^" + pattern)
+	matches := func(req *http.Request) bool { return paths.MatchString(path.Clean(req.URL.EscapedPath())) }
+	return likeNginx(true, routed(matches, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		req.URL.Path, req.URL.RawPath = path.Clean(req.URL.Path), ""
+		upstream(device.URL).ServeHTTP(w, req)
+	}), services[1].withPlugin(r)))
+}
+
+// withPlugin runs the service's Lua code for each request, through testdata/kong.lua.
+func (s kongService) withPlugin(r *rig) http.Handler {
+	lua, plugin := testkit.Program(r, "lua5.3"), s.Plugins[0]
 	r.modelled(plugin.Name == "pre-function", "the plugin pre-function")
 	args := []string{"testdata/kong.lua"}
 	for _, phase := range []string{"access", "header_filter"} {
 		r.write(phase, strings.Join(plugin.Config[phase], "\n"))
 		args = append(args, r.dir+"/"+phase)
 	}
-	return likeNginx(true, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		cmd := exec.CommandContext(r.Context(), lua, args...)
 		cmd.Stderr = r.Output()
 		results, _ := cmd.StdinPipe()
@@ -53,9 +70,9 @@ func kong(r *rig) http.Handler {
 		} else if exit != 0 {
 			w.WriteHeader(exit)
 		} else {
-			upstream(services[0].URL).ServeHTTP(w, req)
+			upstream(s.URL).ServeHTTP(w, req)
 		}
-	}))
+	})
 }
 
 // serveKongCalls returns the status with which the plugin ends the request, or 0. It fills added and replaced with the

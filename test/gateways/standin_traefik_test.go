@@ -16,6 +16,7 @@ type traefikMiddleware struct {
 		Headers  names  `yaml:"authResponseHeaders"`
 		Regex    string `yaml:"authResponseHeadersRegex"`
 		SignIn   string `yaml:"authSigninURL"`
+		Preserve bool   `yaml:"preserveLocationHeader"`
 	} `yaml:"forwardAuth"`
 	Headers struct {
 		Request     headerValues `yaml:"customRequestHeaders"`
@@ -36,7 +37,7 @@ func (m traefikMiddleware) before(next http.Handler) http.Handler {
 		return subrequest{
 			url: auth.Address, convention: inForwardedHeaders, trusting: auth.Trusting,
 			toGateway: everyName, toApplication: copied, cleared: copied, onDeny: everyName,
-			signIn: auth.SignIn, onError: 500,
+			signIn: auth.SignIn, onError: 500, resolveRedirects: !auth.Preserve,
 		}.before(next)
 	}
 	h := m.Headers
@@ -72,13 +73,16 @@ func traefik(r *rig) http.Handler {
 	}
 	const all = "PathPrefix(`/`)"
 	pattern, ok := strings.CutPrefix(cfg.Routers["shop-h2c"].Rule, all+" && HeaderRegexp(`Upgrade`, `")
-	r.modelled(len(cfg.Routers) == 2 && cfg.Routers["shop"].Rule == all && ok, "a router for all paths, and one for an upgrade")
-	upgrade, usual, upgrading := regexp.MustCompile(strings.TrimSuffix(pattern, "`)")), chain("shop"), chain("shop-h2c")
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if slices.ContainsFunc(req.Header["Upgrade"], upgrade.MatchString) {
-			upgrading.ServeHTTP(w, req)
-		} else {
-			usual.ServeHTTP(w, req)
-		}
-	})
+	r.modelled(len(cfg.Routers) == 3 && cfg.Routers["shop"].Rule == all && ok, "routers for all paths, an upgrade and devices")
+	upgrade := regexp.MustCompile(strings.TrimSuffix(pattern, "`)"))
+	isUpgrade := func(req *http.Request) bool { return slices.ContainsFunc(req.Header["Upgrade"], upgrade.MatchString) }
+
+	var paths []string
+	rule := cfg.Routers["shop-device"].Rule
+	for matcher := range strings.SplitSeq(rule, " || ") {
+		path, ok := strings.CutPrefix(matcher, "Path(`")
+		r.modelled(ok && len(rule) > len(cfg.Routers["shop-h2c"].Rule), "a longest rule with whole paths")
+		paths = append(paths, strings.TrimSuffix(path, "`)"))
+	}
+	return routed(pathIsOneOf(paths), chain("shop-device"), routed(isUpgrade, chain("shop-h2c"), chain("shop")))
 }

@@ -65,6 +65,22 @@ func upstream(address string) http.Handler {
 	})
 }
 
+// routed passes the requests that match to one handler, and the others to another.
+func routed(match func(*http.Request) bool, matching, others http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if match(r) {
+			matching.ServeHTTP(w, r)
+		} else {
+			others.ServeHTTP(w, r)
+		}
+	})
+}
+
+// pathIsOneOf matches the path as the client sent it.
+func pathIsOneOf(paths []string) func(*http.Request) bool {
+	return func(r *http.Request) bool { return slices.Contains(paths, r.URL.EscapedPath()) }
+}
+
 // withoutNamedHeaders removes the headers that Connection names when a request arrives, as Traefik and Envoy do.
 // Otherwise upstream removes them last, as Kong does.
 func withoutNamedHeaders(next http.Handler) http.Handler {
@@ -117,6 +133,9 @@ type subrequest struct {
 	signIn  string // where a 401 redirects to, if anywhere
 	onError int    // the status if the gateway is unreachable
 	hide5xx bool   // treats a 5xx from the gateway the same way
+
+	hideRedirects    bool // replaces their status with onError, as nginx does
+	resolveRedirects bool // against the gateway's address
 }
 
 func (s subrequest) request(r *http.Request) *http.Request {
@@ -153,7 +172,8 @@ func ask(req *http.Request) (int, http.Header) {
 
 func (s subrequest) before(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch status, header := ask(s.request(r)); {
+		req := s.request(r)
+		switch status, header := ask(req); {
 		case status == 0 || status >= 500 && s.hide5xx:
 			w.WriteHeader(cmp.Or(s.onError, http.StatusForbidden))
 		case status == http.StatusOK || status < 300 && s.convention != inPath: // Envoy accepts only 200
@@ -164,6 +184,12 @@ func (s subrequest) before(next http.Handler) http.Handler {
 		case status == http.StatusUnauthorized && s.signIn != "":
 			http.Redirect(w, r, s.signIn, http.StatusFound)
 		default:
+			if status/100 == 3 && s.hideRedirects {
+				status = s.onError
+			}
+			if to, err := req.URL.Parse(header.Get("Location")); status/100 == 3 && s.resolveRedirects && err == nil {
+				header.Set("Location", to.String())
+			}
 			maps.Copy(w.Header(), s.onDeny.of(header))
 			w.WriteHeader(status)
 		}

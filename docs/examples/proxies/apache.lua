@@ -4,7 +4,7 @@ local gateway -- each thread keeps its connection
 
 local forwarded = {
     "Authorization", "Cookie", "Origin", "Access-Control-Request-Method", "Access-Control-Request-Headers",
-    "X-HTTP-Method-Override", "X-HTTP-Method", "X-Method-Override", "Upgrade",
+    "X-HTTP-Method-Override", "X-HTTP-Method", "X-Method-Override", "Upgrade", "Secure-Session-Skipped",
 }
 
 -- exchange sends a request, and returns the status and the headers of the response.
@@ -57,6 +57,8 @@ function guard(r)
     if (request["Connection"] or ""):lower():find("x%-") then return 400 end
 
     local preflight = r.method == "OPTIONS" and request["Origin"] and request["Access-Control-Request-Method"]
+    -- apache.conf sends these requests to the gateway, not to the application.
+    if not preflight and r.filename:find("^proxy:http://[^/]*:7480/_keyquorum/device/") then return apache2.OK end
     local status, headers = ask(r, preflight and "OPTIONS /cors" or "GET /auth")
     for name, value in pairs(headers) do
         if name:find("^x%-auth%-") then request[name] = value end
@@ -67,7 +69,7 @@ function guard(r)
     end
     if preflight or status ~= 200 then
         response["WWW-Authenticate"], response["Set-Cookie"] = headers["www-authenticate"], headers["set-cookie"]
-        response["Retry-After"] = headers["retry-after"]
+        response["Retry-After"], response["Location"] = headers["retry-after"], headers["location"]
         return status
     end
     if headers["keyquorum-cookie"] then -- the application gets it too, so that it need not refresh again

@@ -7,6 +7,11 @@
 # logouts. The cors plugin answers every OPTIONS request itself.
 
 routes:
+  - id: device # sessions that are bound to a device
+    uri: /_keyquorum/device/*
+    # uri also matches /auth/../_keyquorum/…, which APISIX would pass on as it is.
+    vars: [[real_request_uri, "~~", '^/_keyquorum/device/(register|refresh)(\?|$)']]
+    upstream: {type: roundrobin, nodes: {"127.0.0.1:7480": 1}}
   - id: shop
     uri: /*
     enable_websocket: true
@@ -18,10 +23,10 @@ routes:
         status_on_error: 503
         request_headers: # with the last two, the gateway refuses a client that sends them
           [Authorization, Cookie, X-HTTP-Method-Override, X-HTTP-Method, X-Method-Override, Sec-WebSocket-Version,
-           Keyquorum-Cookie, Keyquorum-Refresh-Cookie]
+           Secure-Session-Skipped, Keyquorum-Cookie, Keyquorum-Refresh-Cookie]
         upstream_headers:
           [X-Auth-User, X-Auth-Session, X-Auth-Grace, X-Auth-Plan, Keyquorum-Cookie, Keyquorum-Refresh-Cookie]
-        client_headers: [Set-Cookie, WWW-Authenticate, Retry-After]
+        client_headers: [Set-Cookie, WWW-Authenticate, Retry-After, Location]
       # forward-auth cannot add headers to the application's response, so APISIX handles CORS itself.
       cors:
         allow_origins: https://app.shop.example

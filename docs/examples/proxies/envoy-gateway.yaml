@@ -37,6 +37,19 @@ spec:
     - backendRefs: [{name: shop, port: 3000}]
       timeouts: {request: 0s} # for streams
 ---
+# Sessions that are bound to a device. No SecurityPolicy may apply to this route.
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: shop-device, namespace: shop}
+spec:
+  parentRefs: [{name: shop}]
+  hostnames: [shop.example]
+  rules:
+    - matches:
+        - path: {type: Exact, value: /_keyquorum/device/register}
+        - path: {type: Exact, value: /_keyquorum/device/refresh}
+      backendRefs: [{name: keyquorum-gateway, namespace: auth, port: 7480}]
+---
 apiVersion: gateway.envoyproxy.io/v1alpha1
 kind: SecurityPolicy
 metadata: {name: keyquorum, namespace: shop}
@@ -46,8 +59,8 @@ spec:
     timeout: 15s # longer than the gateway waits for the cluster
     statusOnError: 503
     headersToExtAuth: # with the last two, the gateway refuses a client that sends them
-      [cookie, x-http-method-override, x-http-method, x-method-override, sec-websocket-version, keyquorum-cookie,
-       keyquorum-refresh-cookie]
+      [cookie, x-http-method-override, x-http-method, x-method-override, sec-websocket-version, secure-session-skipped,
+       keyquorum-cookie, keyquorum-refresh-cookie]
     http:
       backendRefs: [{name: keyquorum-gateway, namespace: auth, port: 7480}]
       path: /auth
@@ -64,7 +77,9 @@ apiVersion: gateway.networking.k8s.io/v1beta1
 kind: ReferenceGrant
 metadata: {name: shop, namespace: auth}
 spec:
-  from: [{group: gateway.envoyproxy.io, kind: SecurityPolicy, namespace: shop}]
+  from:
+    - {group: gateway.envoyproxy.io, kind: SecurityPolicy, namespace: shop}
+    - {group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: shop}
   to: [{group: "", kind: Service, name: keyquorum-gateway}]
 ---
 # These changes precede the check of a request. A route's own header filter would follow it, and remove the user.

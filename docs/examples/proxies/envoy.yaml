@@ -33,10 +33,14 @@ static_resources:
                               - {name: origin, present_match: true}
                               - {name: access-control-request-method, present_match: true}
                           route: {cluster: keyquorum, prefix_rewrite: /cors/}
-                          typed_per_filter_config:
+                          typed_per_filter_config: &unchecked
                             envoy.filters.http.ext_authz:
                               "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
                               disabled: true
+                        - match: # sessions that are bound to a device
+                            safe_regex: {regex: "/_keyquorum/device/(register|refresh)"}
+                          route: {cluster: keyquorum}
+                          typed_per_filter_config: *unchecked
                         - match: {prefix: /}
                           route: {cluster: shop, timeout: 0s}
                 http_filters:
@@ -47,8 +51,8 @@ static_resources:
                       # With the prefixes, the gateway sees method overrides, and refuses forged copies of its headers.
                       allowed_headers:
                         patterns:
-                          [{exact: cookie}, {exact: origin}, {exact: sec-websocket-version}, {prefix: x},
-                           {prefix: keyquorum}]
+                          [{exact: cookie}, {exact: origin}, {exact: sec-websocket-version},
+                           {exact: secure-session-skipped}, {prefix: x}, {prefix: keyquorum}]
                       http_service:
                         # The timeout is longer than the gateway waits for the cluster.
                         server_uri: {uri: "http://keyquorum", cluster: keyquorum, timeout: 15s}

@@ -5,6 +5,7 @@ local variables = {
     ["keyquorum-cookie"] = "txn.access",
     ["keyquorum-refresh-cookie"] = "txn.refresh",
     ["www-authenticate"] = "txn.challenge",
+    ["location"] = "txn.location",
     ["retry-after"] = "txn.retry",
     ["access-control-allow-origin"] = "txn.origin",
 }
@@ -23,6 +24,7 @@ core.register_action("keyquorum", { "http-req" }, function(txn)
             ["x-http-method"] = request["x-http-method"],
             ["x-method-override"] = request["x-method-override"],
             ["sec-websocket-version"] = request["sec-websocket-version"],
+            ["secure-session-skipped"] = request["secure-session-skipped"],
             ["x-forwarded-method"] = { txn.sf:method() },
             ["x-forwarded-host"] = request.host,
             ["x-forwarded-uri"] = { txn.sf:pathq() },

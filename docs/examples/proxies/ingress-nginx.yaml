@@ -4,11 +4,13 @@
 # In a second container of the controller's pod, run:
 # keyquorum gateway --refresh --rules rules.yaml --url-from x-original-url --method-from x-original-method
 #
-# The application must echo refreshed cookies: see docs/guides/gateway-login.md.
+# The application must echo refreshed cookies, and serve the paths for sessions that are bound to a device: see
+# docs/guides/gateway-login.md.
 #
 # The controller sends the gateway's own name as Host, so rules need x-original-url. That URL contains the client's
 # Host header, which can differ from the host that nginx routes by. So do not separate applications by host rules:
-# give each its own gateway. Do not set auth-cache-key, which delays logouts. An outage gives 500.
+# give each its own gateway. Do not set auth-cache-key, which delays logouts. An outage gives 500, and so does a
+# redirect of the gateway.
 
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -12,6 +12,7 @@ extensionProviders:
       statusOnError: "503"
       # With x* and keyquorum*, the gateway sees forged copies of its headers in any spelling, and refuses them.
       includeRequestHeadersInCheck:
-        [authorization, cookie, origin, access-control-request-method, sec-websocket-version, x*, keyquorum*]
+        [authorization, cookie, origin, access-control-request-method, sec-websocket-version, secure-session-skipped,
+         x*, keyquorum*]
       headersToUpstreamOnAllow: [x-auth-*, keyquorum-*]
       headersToDownstreamOnAllow: [cache-control]

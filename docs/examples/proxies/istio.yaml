@@ -1,7 +1,8 @@
 # Needs istio-mesh.yaml. In a second container of the application's pod, run:
 # keyquorum gateway --refresh --rules rules.yaml --url-from path --method-from request
 #
-# The application must echo refreshed cookies: see docs/guides/gateway-login.md.
+# The application must echo refreshed cookies, and serve the paths for sessions that are bound to a device: see
+# docs/guides/gateway-login.md.
 #
 # Istio silently skips the gateway on ports that it treats as TCP, so this file declares the port as HTTP and closes
 # the pod's TCP ports. If the pod already has ALLOW policies, add methods to those instead of applying only-http.

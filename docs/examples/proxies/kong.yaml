@@ -9,6 +9,9 @@
 
 _format_version: "3.0"
 services:
+  - name: keyquorum # for sessions that are bound to a device
+    url: http://127.0.0.1:7480
+    routes: [{name: device, paths: ["~/_keyquorum/device/(register|refresh)$"], strip_path: false, preserve_host: true}]
   - name: shop
     url: http://127.0.0.1:3000
     routes: [{name: shop, paths: [/], strip_path: false, preserve_host: true}]
@@ -53,6 +56,7 @@ services:
                 extra["Set-Cookie"] = response.headers["Set-Cookie"]
                 extra["WWW-Authenticate"] = response.headers["Www-Authenticate"]
                 extra["Retry-After"] = response.headers["Retry-After"]
+                extra["Location"] = response.headers["Location"]
                 return kong.response.exit(response.status)
               end
           header_filter:

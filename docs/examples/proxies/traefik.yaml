@@ -15,6 +15,10 @@ http:
       rule: PathPrefix(`/`) && HeaderRegexp(`Upgrade`, `(?i)h2c`)
       middlewares: [no-upgrade, browser, keyquorum]
       service: shop
+    # Sessions that are bound to a device. If you lengthen the rules above, lengthen this one too.
+    shop-device:
+      rule: Path(`/_keyquorum/device/register`) || Path(`/_keyquorum/device/refresh`)
+      service: keyquorum
   middlewares:
     no-upgrade:
       headers:
@@ -43,6 +47,7 @@ http:
       forwardAuth:
         address: http://127.0.0.1:7480/auth
         trustForwardHeader: false # or a client could name the URL and the method
+        preserveLocationHeader: true # or a redirect would lead to the gateway's address
         # Traefik removes these headers from the client's request, and copies them from the gateway's response.
         authResponseHeaders: [Keyquorum-Cookie, Keyquorum-Refresh-Cookie]
         authResponseHeadersRegex: (?i)^x[^a-z0-9]auth[^a-z0-9] # some applications read X_Auth_User as X-Auth-User
@@ -52,3 +57,6 @@ http:
     shop:
       loadBalancer:
         servers: [{url: "http://127.0.0.1:3000"}]
+    keyquorum:
+      loadBalancer:
+        servers: [{url: "http://127.0.0.1:7480"}]
