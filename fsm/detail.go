@@ -48,6 +48,7 @@ func (t *detail) fieldsAfterName(c *codec) {
 	number(c, 19, "claims_revision", &t.claimsRevision, math.MaxUint64)
 	c.text(20, "label", &t.label)
 	number(c, 21, "order", &t.Order, math.MaxUint64)
+	t.Device.fields(c)
 }
 
 // packed is a detail as it is kept in memory, where it takes about half of what the struct would: the prefix,

@@ -80,6 +80,9 @@ func everyOp() []Op {
 		OrderedSettings{Order: 1, Change: UpdateSettings{Issuer: new("shop")}},
 		SetClaims{User: "ada", Order: 1, Items: []SessionClaims{{"phone", []byte("c")}}},
 		Login{User: "ada", Session: "tv", Secret: Candidate{Random: 5, Sealed: []byte("secret")}, Candidate: c, Order: new(uint64(0))},
+		Login{User: "ada", Session: "app", Secret: Candidate{Random: 5, Sealed: []byte("secret")}, Candidate: c, DeviceKey: []byte("key")},
+		RegisterDevice{User: "ada", Session: "tv", Secret: id, Key: []byte("key")},
+		RefreshBound{User: "ada", Session: "tv", Secret: id, Proofs: 3, Challenged: at(5), Candidate: &c, TokenID: "id"},
 	}
 }
 

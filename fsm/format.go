@@ -42,7 +42,10 @@ func (op PutAPIToken) neededFormat() int    { return op.Token.neededFormat() }
 func (op SetClaims) neededFormat() int      { return formatOfOrder(op.Order) }
 
 func (op Login) neededFormat() int {
-	if op.Order != nil {
+	switch {
+	case len(op.DeviceKey) != 0:
+		return DeviceFormat
+	case op.Order != nil:
 		return OrderFormat
 	}
 	return Format

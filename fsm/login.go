@@ -33,13 +33,19 @@ type Login struct {
 	// Order, if set, is from NextOrder or 0. Only a session from before it is replaced; for any other, the refusal has
 	// CodeNewerSession. It needs format 3.
 	Order *uint64
+	// DeviceKey, if set, binds the session at once. It needs format 3.
+	DeviceKey []byte
 }
 
 func (op Login) check() *Refusal {
 	if op.Session == "" {
 		return invalid("session", "must not be empty")
 	}
+	if op.adopts() && len(op.DeviceKey) != 0 {
+		return invalid("key", "must be empty in an adoption")
+	}
 	return cmp.Or(
+		checkDeviceKey(op.DeviceKey),
 		Issue{User: op.User, Session: op.Session, Candidate: &op.Candidate, TokenID: op.TokenID, Label: &op.Label}.check(),
 		checkOptionalDuration("idle", roundUp(op.Idle), MaxSessionLifetime),
 		checkOptionalDuration("max", roundUp(op.Max), MaxSessionLifetime),
@@ -63,6 +69,7 @@ func (op *Login) fields(c *codec) {
 	optionalField(c, 13, "order", &op.Order, func(c *codec, n protowire.Number, name string, order *uint64) {
 		number(c, n, name, order, math.MaxUint64)
 	})
+	c.bytes(14, "device_key", &op.DeviceKey)
 }
 
 func (op Login) adopts() bool { return !op.LegacyExpires.IsZero() }
@@ -74,6 +81,9 @@ func (op Login) apply(d *draft, r *Result) *Refusal {
 	}
 	old, exists := d.session(op.User, op.Session)
 	switch stored := refreshable(d.details, t.name); {
+	case op.repeats(stored) && len(stored.Device.Key) != 0: // it would issue a token without a proof
+		return &Refusal{Code: CodeRegistration, Message: "this login was made before, and its session has a device's key: " +
+			"log in with another request id"}
 	case op.repeats(stored) && !stored.pastLimit(d.now):
 		t = stored
 	case exists && op.adopts():
@@ -92,6 +102,9 @@ func (op Login) apply(d *draft, r *Result) *Refusal {
 			Kind: audit.KeyMade, Subject: op.User, Session: op.Session, KeyID: t.Secret.String(),
 			Reason: op.reason(), Expires: t.Expires,
 		})
+		if t.Device.Bound {
+			d.auditDevice(audit.SessionBound, t)
+		}
 	}
 	r.Grant = &Grant{}
 	if t.Current == 0 && !t.Received {
@@ -134,6 +147,7 @@ func (op Login) detail(d *draft) (*detail, *Refusal) {
 	return &detail{name: nameOf(op.User, op.Session), label: op.Label, RefreshState: RefreshState{
 		Sealed: op.Secret.Sealed, Claims: op.Claims, Started: d.now, Expires: expires, TTL: ttl, Idle: op.Idle,
 		FirstOffer: 1, Adopted: op.adopts(), request: op.Request, Order: orZero(op.Order),
+		Device: Device{Key: op.DeviceKey, Bound: len(op.DeviceKey) != 0},
 	}}, nil
 }
 

@@ -165,13 +165,13 @@ func TestTheFirstExpiryInStrictModeLeavesTheSessionDormant(t *testing.T) {
 
 func TestDetailsAreProtobuf(t *testing.T) {
 	want := &detail{name: nameOf("ada", "phone"), label: "Phone", RefreshState: RefreshState{
-		KeyID{1, 2}, []byte("s"), []byte("c"), 3, 4, 5, time.Second, time.Minute, 6, 7, 8, 9, true, true, 12, 10, true, 11,
+		KeyID{1, 2}, []byte("s"), []byte("c"), 3, 4, 5, time.Second, time.Minute, 6, 7, 8, 9, true, true, 12, Device{[]byte("key"), true, 12}, 10, true, 11,
 	}}
 	b, err := encode(nil, want)
 	if err != nil || !reflect.DeepEqual(want.pack().unpack(), want) || !bytes.Equal(b, textproto("Detail", `
 		user: "ada" session: "phone" label: "Phone" secret {revision: 1 random: 2} sealed: "s" claims: "c" started_ms: 3
 		renewed_ms: 4 expires: 5 ttl_ms: 1000 idle_ms: 60000 current: 6 first_offer: 7 last_offer: 8 offered_ms: 9
-		received: true adopted: true request: 10 replaced: true claims_revision: 11 order: 12`)) {
+		received: true adopted: true request: 10 replaced: true claims_revision: 11 order: 12 device_key: "key" bound: true proofs: 12`)) {
 		t.Errorf("%x, %v", b, err)
 	}
 }

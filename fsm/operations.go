@@ -32,6 +32,8 @@ var operations = []operation{
 	row[EndOverdue](21, 2, isAudited|needsTime),
 	row[NextOrder](22, 3, 0),
 	row[OrderedSettings](23, 3, isAudited),
+	row[RegisterDevice](24, 3, isAudited|needsTime),
+	row[RefreshBound](25, 3, isAudited|needsTime|bringsKeys|issues),
 	row[UseMasterKey](30, 1, isAudited),
 	row[Rewrap](31, 1, isAudited),
 	row[RetireMasterKey](32, 1, isAudited),
@@ -113,6 +115,8 @@ func (op Issue) candidates() []*Candidate   { return []*Candidate{op.Candidate} 
 func (op Refresh) candidates() []*Candidate { return []*Candidate{op.Candidate} }
 func (op Login) candidates() []*Candidate   { return []*Candidate{&op.Candidate, &op.Secret} }
 func (op Rotate) candidates() []*Candidate  { return []*Candidate{&op.Candidate} }
+
+func (op RefreshBound) candidates() []*Candidate { return []*Candidate{op.Candidate} }
 
 func (op Expire) candidates() (all []*Candidate) {
 	for i := range op.Items {

@@ -35,6 +35,8 @@ type RefreshState struct {
 	Adopted bool
 	// Order is the order number of the last Login or SetClaims that had one.
 	Order uint64
+	// Device is zero unless the session has a device's key.
+	Device Device
 
 	// request is Login.Request, and replaced is set if that login replaced another session.
 	request  uint64
@@ -107,14 +109,12 @@ func (op *Refresh) fields(c *codec) {
 }
 
 func (op Refresh) apply(d *draft, r *Result) *Refusal {
-	t := refreshable(d.details, nameOf(op.User, op.Session))
-	switch {
-	case t == nil || t.Secret != op.Secret:
-		return logInAgain("the session has ended")
-	case t.pastLimit(d.now) && t.limitReason() == audit.Idle:
-		return logInAgain("the session was idle for too long")
-	case t.pastLimit(d.now):
-		return logInAgain("the session has reached its maximum age")
+	t, refusal := d.liveDetail(op.User, op.Session, op.Secret)
+	if refusal != nil {
+		return refusal
+	}
+	if t.Device.Bound {
+		return &Refusal{Code: CodeNoProof, Message: "the session is bound to a device, and refreshes only with a proof"}
 	}
 	s, _ := d.session(op.User, op.Session)
 	r.Grant = t.show(op.Number, d.now)
@@ -128,6 +128,20 @@ func (op Refresh) apply(d *draft, r *Result) *Refusal {
 		d.grant(t, op.Candidate, op.TokenID, r)
 	}
 	return nil
+}
+
+// liveDetail returns the session with a secret, unless it has ended.
+func (d *draft) liveDetail(user, session string, secret KeyID) (*detail, *Refusal) {
+	switch t := refreshable(d.details, nameOf(user, session)); {
+	case t == nil || t.Secret != secret:
+		return nil, logInAgain("the session has ended")
+	case t.pastLimit(d.now) && t.limitReason() == audit.Idle:
+		return nil, logInAgain("the session was idle for too long")
+	case t.pastLimit(d.now):
+		return nil, logInAgain("the session has reached its maximum age")
+	default:
+		return t, nil
+	}
 }
 
 // show decides about the refresh token with a number.

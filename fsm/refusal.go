@@ -58,6 +58,12 @@ const (
 	CodeCallerLimit
 	// CodeNewerSession means that a Login would replace a session that is newer than its order number.
 	CodeNewerSession
+	// CodeRegistration means that a session accepts no device's key any more, or has one and cannot repeat its Login.
+	CodeRegistration
+	// CodeNoProof means that a Refresh names a session that is bound to a device.
+	CodeNoProof
+	// CodeStaleProof means that the challenge of a RefreshBound is used or old.
+	CodeStaleProof
 )
 
 // Refusal is the result of a command that the state has refused. The command changed nothing, on any node.

@@ -277,7 +277,7 @@ func (v *View) checkRefreshState(s *RefreshState) error {
 	case s.Started > s.Renewed || s.pastLimit(s.Started):
 		return errors.New("it was renewed, or ends, before its start")
 	}
-	return v.checkKey(&Key{ID: s.LastingID(), Sealed: s.Sealed}, &Session{})
+	return cmp.Or(v.checkDevice(s), v.checkKey(&Key{ID: s.LastingID(), Sealed: s.Sealed}, &Session{}))
 }
 
 func restoreMark(d *draft, m *markRecord) (string, error) {

@@ -34,7 +34,7 @@ func (i inspector) Activity(context.Context, *v1.ActivityRequest) (*v1.ActivityR
 		NodeId:             n.cfg.ID,
 		Logins:             all.sum("keyquorum_logins_total"),
 		Issued:             all.succeeded(api.TokenServiceIssueProcedure),
-		Refreshes:          all.succeeded(api.LoginServiceRefreshProcedure),
+		Refreshes:          all.succeeded(api.LoginServiceRefreshProcedure, api.DeviceServiceRefreshBoundProcedure),
 		Valid:              valid,
 		Invalid:            all.sum("keyquorum_verdicts_total") - valid,
 		Rotations:          all.sum("keyquorum_rotations_total"),
@@ -68,7 +68,7 @@ func (g gathered) requests() *v1.RequestCounts {
 		Logouts:      g.succeeded(logouts...),
 		VerifyMicros: g.durations(api.TokenServiceVerifyProcedure, api.TokenServiceVerifyBatchProcedure),
 		IssueMicros: g.durations(api.TokenServiceIssueProcedure, api.LoginServiceLoginProcedure,
-			api.LoginServiceAdoptProcedure, api.LoginServiceRefreshProcedure),
+			api.LoginServiceAdoptProcedure, api.LoginServiceRefreshProcedure, api.DeviceServiceRefreshBoundProcedure),
 		LogoutMicros: g.durations(logouts...),
 	}
 }

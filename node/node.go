@@ -201,7 +201,7 @@ func (n *Node) build() {
 	n.Services.Cluster = &cluster{n.members, n.logTime, n}
 	n.Services.Upgrade, n.Services.Watches, n.Services.Logins = n.members, tokens, tokens
 	n.Services.Orders = &ordering.Service{Leader: leader, Propose: n.gate.Propose}
-	n.Services.Screen = tokens
+	n.Services.Screen, n.Services.Devices = tokens, tokens
 	n.Services.Settings = &settings.Service{Leader: leader, View: n.fsm.View, Unfounded: n.members.Unfounded, Propose: n.gate.Propose}
 	n.access = &access.Service{
 		Leader: leader, State: n.fsm.State, Age: n.freshness.Age, Propose: n.gate.Propose, Settle: n.revocation.WaitForAll,

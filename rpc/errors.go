@@ -80,6 +80,9 @@ var refusals = map[fsm.Code]connect.Code{
 	fsm.CodeAdoption:     connect.CodeFailedPrecondition,
 	fsm.CodeNewerSession: connect.CodeAborted,
 	fsm.CodeCallerLimit:  connect.CodePermissionDenied,
+	fsm.CodeRegistration: connect.CodeAborted,
+	fsm.CodeNoProof:      connect.CodeAborted,
+	fsm.CodeStaleProof:   connect.CodeAborted,
 
 	fsm.CodeMasterKeyInUse:   connect.CodeInvalidArgument,
 	fsm.CodeMasterKeyUsed:    connect.CodeAborted,
@@ -137,6 +140,18 @@ func OverBudget(reason string) error {
 	err := connect.NewError(connect.CodeResourceExhausted, errors.New(reason))
 	addDetail(err, &v1.OverBudget{})
 	addDetail(err, &v1.RetryAt{Time: timestamppb.New(time.Now().Add(time.Minute))})
+	return err
+}
+
+// ProofRequired returns the error for a session that needs a good proof. Callers that do not know the detail take the
+// token for invalid, which it is for them.
+func ProofRequired(reason string, detail *v1.ProofRequired) error {
+	field := "proof"
+	if detail.GetReason() == v1.ProofRequired_MISSING {
+		field = "refreshToken"
+	}
+	err := fieldError(connect.CodeAborted, field, reason)
+	addDetail(err, detail)
 	return err
 }
 

@@ -50,7 +50,7 @@ func (n *fakeNode) config() rpc.Config {
 		Services: rpc.Services{
 			Watches: n,
 			Tokens:  n, Sessions: n, Leases: n, Cluster: n, Settings: n, Keyring: n, Access: n, Backup: n, Audit: audit, Clock: n, Freshness: n, Membership: n, PeerAudit: n,
-			Upgrade: n, Recovery: n, Logins: n, Orders: n, Screen: n, Inspect: n, Search: n,
+			Upgrade: n, Recovery: n, Logins: n, Orders: n, Screen: n, Devices: fakeDevices{n}, Inspect: n, Search: n,
 		},
 		Name: "n1", Ready: func() error { return n.ready }, Live: func() error { return n.live }, MayBeMember: n.mayBeMember,
 		Registry: prometheus.NewRegistry(),
@@ -235,6 +235,21 @@ func (n *fakeNode) UserSessions(ctx context.Context, req *v1.UserSessionsRequest
 
 func (n *fakeNode) AwaitEnds(ctx context.Context, req *v1.AwaitEndsRequest) (*v1.AwaitEndsResponse, error) {
 	return answer(ctx, n, req, &v1.AwaitEndsResponse{})
+}
+
+func (n *fakeNode) Register(ctx context.Context, req *v1.RegisterRequest) (*v1.RegisterResponse, error) {
+	return answer(ctx, n, req, &v1.RegisterResponse{})
+}
+
+// fakeDevices is a type of its own, since the nodes' own service has a Challenge too.
+type fakeDevices struct{ *fakeNode }
+
+func (d fakeDevices) Challenge(ctx context.Context, req *v1.ChallengeRequest) (*v1.ChallengeResponse, error) {
+	return answer(ctx, d.fakeNode, req, &v1.ChallengeResponse{})
+}
+
+func (n *fakeNode) RefreshBound(ctx context.Context, req *v1.RefreshBoundRequest) (*v1.RefreshBoundResponse, error) {
+	return answer(ctx, n, req, &v1.RefreshBoundResponse{})
 }
 
 func (n *fakeNode) Screen(ctx context.Context, req *v1.ScreenRequest) (*v1.ScreenResponse, error) {

@@ -76,6 +76,10 @@ var procedures = withSpecs(map[string]procedure{
 	api.OrderServiceNextProcedure:         {roles: overwriter, scope: anyLimits},
 	api.OrderServiceNextForLoginProcedure: {roles: issuer, scope: anyLimits},
 
+	api.DeviceServiceRegisterProcedure:     {roles: refresher, scope: scoped(limitRegister), check: checked(checkRegister)},
+	api.DeviceServiceChallengeProcedure:    {roles: screener, scope: anyLimits, check: checked(checkChallenge)},
+	api.DeviceServiceRefreshBoundProcedure: {roles: refresher, scope: scoped(limitRefreshBound), check: checked(checkRefreshBound)},
+
 	api.LeaseServiceFollowProcedure:     {roles: verifier, scope: anyLimits, check: checked(checkFollow)},
 	api.WatchServiceAliveProcedure:      {roles: verifier, scope: anyLimits, check: checked(checkAlive)},
 	api.ScreenServiceScreenProcedure:    {roles: screener, scope: anyLimits, check: checked(checkScreen)},

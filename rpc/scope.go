@@ -77,6 +77,21 @@ func limitRefresh(l *fsm.Limits, req *v1.RefreshRequest) error {
 	return allowToken(l, req.GetRefreshToken())
 }
 
+func limitRefreshBound(l *fsm.Limits, req *v1.RefreshBoundRequest) error {
+	if shown, ok := token.ParseAnyUse(req.GetToken()); ok {
+		return allowUser(l, shown.User)
+	}
+	return nil // the service refuses it
+}
+
+func limitRegister(l *fsm.Limits, req *v1.RegisterRequest) error {
+	proof, err := token.ParseProof(token.Registration, req.GetProof())
+	if err != nil {
+		return nil //nolint:nilerr // the service refuses it
+	}
+	return limitRefreshBound(l, &v1.RefreshBoundRequest{Token: proof.Challenge})
+}
+
 func limitSetClaims(l *fsm.Limits, req *v1.SetClaimsRequest) error {
 	if len(l.Audiences) > 0 && !slices.Contains(l.Audiences, req.GetAudience()) {
 		return beyondTokenLimit("audience", fmt.Sprintf("the API token is limited to %q", l.Audiences))

@@ -18,7 +18,7 @@ import (
 
 func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
 	unrestricted := []string{
-		"Verify", "VerifyBatch", "Follow", "Alive", "Members", "Next", "NextForLogin", "Screen", "AwaitEnds",
+		"Verify", "VerifyBatch", "Follow", "Alive", "Members", "Next", "NextForLogin", "Screen", "AwaitEnds", "Challenge",
 		"Stream", // its calls have scopes
 	}
 	for name, p := range procedures {

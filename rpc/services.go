@@ -35,6 +35,7 @@ type Services struct {
 	Logins   keyquorumv1connect.LoginServiceHandler
 	Orders   keyquorumv1connect.OrderServiceHandler
 	Screen   keyquorumv1connect.ScreenServiceHandler
+	Devices  keyquorumv1connect.DeviceServiceHandler
 	Search   keyquorumv1connect.AuditSearchServiceHandler
 
 	// The services that only the nodes of a cluster call.
@@ -61,6 +62,7 @@ func (s Services) mount(mux *http.ServeMux, opts connect.HandlerOption) {
 	mount(mux, opts, s.Logins, keyquorumv1connect.NewLoginServiceHandler)
 	mount(mux, opts, s.Orders, keyquorumv1connect.NewOrderServiceHandler)
 	mount(mux, opts, s.Screen, keyquorumv1connect.NewScreenServiceHandler)
+	mount(mux, opts, s.Devices, keyquorumv1connect.NewDeviceServiceHandler)
 	mount(mux, opts, s.Search, keyquorumv1connect.NewAuditSearchServiceHandler)
 	mount(mux, opts, s.Clock, peerv1connect.NewClockServiceHandler)
 	mount(mux, opts, s.Freshness, peerv1connect.NewFreshnessServiceHandler)
@@ -97,6 +99,11 @@ func (s Services) streamedMethods() map[string]streamedMethod {
 		addMethod(all, s.Logins.Login)
 		addMethod(all, s.Logins.Refresh)
 		addMethod(all, s.Logins.Adopt)
+	}
+	if s.Devices != nil {
+		addMethod(all, s.Devices.Register)
+		addMethod(all, s.Devices.Challenge)
+		addMethod(all, s.Devices.RefreshBound)
 	}
 	if s.Screen != nil {
 		addMethod(all, s.Screen.Screen)

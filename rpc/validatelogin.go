@@ -20,7 +20,38 @@ func checkLogin(req *v1.LoginRequest) error {
 		checkDuration("idle", req.GetIdle(), time.Millisecond),
 		checkDuration("max", req.GetMax(), time.Millisecond),
 		checkLen("requestId", len(req.GetRequestId()), maxText),
+		checkThumbprint(req),
 	)
+}
+
+func checkThumbprint(req *v1.LoginRequest) error {
+	switch _, ok := token.ParseThumbprint(req.GetDpopJkt()); {
+	case req.DpopJkt == nil:
+	case !ok:
+		return fault.Invalid("dpopJkt", "must be the JWK SHA-256 thumbprint of the device's key: 43 characters of base64url")
+	case req.GetOfferBinding():
+		return fault.Invalid("offerBinding", "is for browsers, and dpopJkt for apps: set only one of them")
+	}
+	return nil
+}
+
+// Like checkRefresh, the next three let malformed tokens and proofs pass.
+
+func checkRegister(req *v1.RegisterRequest) error { return checkPresent("proof", req.GetProof()) }
+
+func checkChallenge(req *v1.ChallengeRequest) error { return checkPresent("token", req.GetToken()) }
+
+func checkRefreshBound(req *v1.RefreshBoundRequest) error {
+	return cmp.Or(
+		checkPresent("token", req.GetToken()), checkPresent("proof", req.GetProof()), checkOptional("audience", req.GetAudience()),
+	)
+}
+
+func checkPresent(field, value string) error {
+	if value == "" {
+		return fault.Invalid(field, "must not be empty: pass on what the device has sent")
+	}
+	return nil
 }
 
 // checkRefresh lets a malformed token pass: that is no mistake of the caller, and the service asks for a new login.

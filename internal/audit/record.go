@@ -42,6 +42,10 @@ const (
 	Revoked Kind = "REVOKED"
 	// ClaimsChanged has the session, unless none has changed, and the number of keys that ended. It has no claims.
 	ClaimsChanged Kind = "CLAIMS_CHANGED"
+	// DeviceRegistered: a browser has stored its key. SessionBound: the session refreshes only with a proof from now on.
+	// Both have the session's secret as their key.
+	DeviceRegistered Kind = "DEVICE_REGISTERED"
+	SessionBound     Kind = "SESSION_BOUND"
 	// AdoptionClosed: no legacy token is adopted any more. It has no subject.
 	AdoptionClosed Kind = "ADOPTION_CLOSED"
 	// EverybodyRevoked has the number of keys that ended: those of all users. It has no subject.
@@ -71,7 +75,7 @@ const (
 )
 
 var (
-	userKinds    = []Kind{TokenIssued, KeyMade, KeyRotated, KeyDeleted, KeyRewrapped, SessionEnded, Revoked, ClaimsChanged}
+	userKinds    = []Kind{TokenIssued, KeyMade, KeyRotated, KeyDeleted, KeyRewrapped, SessionEnded, Revoked, ClaimsChanged, DeviceRegistered, SessionBound}
 	clusterKinds = []Kind{
 		ClusterRecovered,
 		EverybodyRevoked, ClusterFounded, SettingsChanged, TimeSet, MemberAdded, MemberChanged, MemberRemoved,

@@ -1,6 +1,7 @@
 package rpcclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,13 @@ var (
 	// ErrConflict means that the request no longer fits the state. After an Issue with RenewsKeyId, the session has ended: the user has
 	// to log in again.
 	ErrConflict = errors.New("conflict")
+	// ErrNoProof means that a session is bound to a device, and does not refresh without a proof. With it and the next
+	// two, the session goes on.
+	ErrNoProof = errors.New("no proof")
+	// ErrStaleProof means that a proof's challenge is missing, old or used. Error.Challenge has a new one.
+	ErrStaleProof = errors.New("stale proof")
+	// ErrWrongProof means that a proof is malformed, or has the wrong key, signature, method or URL.
+	ErrWrongProof = errors.New("wrong proof")
 	// ErrResourceExhausted means that the request exceeds a limit. Error.RetryAt is when to try again, if that is known; the client has
 	// waited until then if the call had enough time. Otherwise ask for less.
 	ErrResourceExhausted = errors.New("limit reached")
@@ -77,6 +85,10 @@ var kinds = map[connect.Code]error{
 	connect.CodeUnauthenticated:    ErrUnauthenticated,
 }
 
+var proofKinds = map[v1.ProofRequired_Reason]error{
+	v1.ProofRequired_MISSING: ErrNoProof, v1.ProofRequired_STALE: ErrStaleProof, v1.ProofRequired_WRONG: ErrWrongProof,
+}
+
 // Error is the error of a call. It wraps one of the errors above and the cause, such as context.DeadlineExceeded or a *connect.Error.
 type Error struct {
 	// Op is the name of the client's method.
@@ -91,6 +103,8 @@ type Error struct {
 	RequestID string
 	// RetryAt is when the same request can succeed; zero if unknown.
 	RetryAt time.Time
+	// Challenge is for the device to sign, with ErrStaleProof.
+	Challenge string
 	// Others has the errors of the other attempts, in order and without duplicates.
 	Others []*Error
 
@@ -184,6 +198,8 @@ func (e *Error) addDetail(d *connect.ErrorDetail) {
 		e.kind = ErrOutcomeUnknown
 	case *v1.Unavailable:
 		e.reason, e.manyWaiting = m.GetReason(), m.GetWaiting()
+	case *v1.ProofRequired:
+		e.kind, e.Challenge = cmp.Or(proofKinds[m.GetReason()], ErrWrongProof), m.GetChallenge()
 	case *v1.RetryAt:
 		if m.GetTime().IsValid() {
 			e.RetryAt = m.GetTime().AsTime()

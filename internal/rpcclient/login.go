@@ -63,6 +63,9 @@ func (c *Client) Login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginResp
 	if req.GetRequestId() == "" {
 		req.RequestId = rand.Text()
 	}
+	if req.DpopJkt != nil && req.GetSession() == "" { // so that a second login can replace one whose response is lost
+		req.Session = rand.Text()
+	}
 	if req.GetSession() == "" {
 		return callForOffer[v1.LoginResponse](ctx, c, c.revocationTimeout, req)
 	}
@@ -79,6 +82,9 @@ func (c *Client) loginInOrder(ctx context.Context, req *v1.LoginRequest) (*v1.Lo
 	for order := uint64(0); ; {
 		req = proto.CloneOf(req) // an abandoned attempt can still be reading it
 		req.Order = new(order)
+		if order != 0 && req.DpopJkt != nil { // nodes refuse to repeat such a login
+			req.RequestId = rand.Text()
+		}
 		res, err := callAs[v1.LoginResponse](ctx, c, op, req)
 		if err == nil {
 			return res, nil

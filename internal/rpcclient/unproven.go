@@ -2,7 +2,6 @@ package rpcclient
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync"
 	"time"
@@ -58,9 +57,9 @@ func (c *Client) RefreshUnproven(ctx context.Context, req *v1.RefreshRequest) (_
 		return nil, err
 	}
 	found, done := c.writeTrust.admit(ctx, c, token)
-	defer func() { done(found != v1.ScreenResponse_PASSED || errors.Is(err, ErrConflict)) }()
+	defer func() { done(found != v1.ScreenResponse_PASSED || isWorthless(err)) }()
 	if found, err = c.settle(ctx, operationOf(req), found); err == nil { // it can be the retry of a refresh that has detected reuse
-		err = refusalOf(found)
+		err = refusalOf("Refresh", found)
 	}
 	if err != nil {
 		return nil, err
@@ -75,24 +74,31 @@ func (c *Client) RefreshUnproven(ctx context.Context, req *v1.RefreshRequest) (_
 func (c *Client) ScreenRefreshes(ctx context.Context, tokens []string) []error {
 	refusals := make([]error, len(tokens))
 	for i, found := range c.screen(ctx, tokens...) {
-		refusals[i] = refusalOf(found)
+		refusals[i] = refusalOf("Refresh", found)
 	}
 	return refusals
 }
 
-func refusalOf(found finding) error {
+func refusalOf(op string, found finding) error {
 	why := "its session has ended, or is in another cluster"
 	switch found {
 	case v1.ScreenResponse_FORGED:
 		why = "is malformed, or has a wrong signature"
 	case v1.ScreenResponse_NEVER_ISSUED, v1.ScreenResponse_ENDED, v1.ScreenResponse_ENDING:
 	case v1.ScreenResponse_AHEAD:
-		return tokenAhead("Refresh")
+		return tokenAhead(op)
+	case v1.ScreenResponse_MISSING_PROOF:
+		return &Error{Op: op, Field: "refreshToken", kind: ErrNoProof,
+			Message: "refreshToken: the session is bound to a device, and refreshes only with a proof of its key"}
+	case v1.ScreenResponse_STALE_PROOF:
+		return &Error{Op: op, Field: "proof", kind: ErrStaleProof, Message: "proof: its challenge is missing, old or used: sign the new one"}
+	case v1.ScreenResponse_WRONG_PROOF:
+		return &Error{Op: op, Field: "proof", kind: ErrWrongProof, Message: "proof: is malformed, or is not by the session's key"}
 	default:
 		return nil
 	}
 	return &Error{
-		Op: "Refresh", Field: "refreshToken", Message: "refreshToken: " + why + ": the user has to log in again", kind: ErrConflict,
+		Op: op, Field: "refreshToken", Message: "refreshToken: " + why + ": the user has to log in again", kind: ErrConflict,
 	}
 }
 
@@ -110,6 +116,9 @@ func (c *Client) RevokeUnproven(ctx context.Context, req *v1.RevokeRequest) (res
 		return c.Revoke(ctx, req)
 	}
 	found, done := c.writeTrust.admit(ctx, c, req.GetToken())
+	if found == v1.ScreenResponse_STALE_PROOF || found == v1.ScreenResponse_WRONG_PROOF { // text that only looks like one
+		found = v1.ScreenResponse_FORGED
+	}
 	defer func() { done(found != v1.ScreenResponse_PASSED || err == nil && res.GetSessions() == 0) }()
 	if found, err = c.settle(ctx, operationOf(req), found); err != nil {
 		return nil, err

@@ -39,6 +39,11 @@ func hasLabel(req proto.Message) bool {
 	return issue.GetLabel() != ""
 }
 
+func hasThumbprint(req proto.Message) bool {
+	login, _ := req.(*v1.LoginRequest)
+	return login != nil && login.DpopJkt != nil
+}
+
 func hasMaxSession(req proto.Message) bool {
 	create, _ := req.(*v1.CreateAPITokenRequest)
 	return create.GetLimits().GetMaxSession() != nil

@@ -12,13 +12,17 @@ var All = []*RPC{
 	{Path: api.TokenServiceRevokeProcedure, Class: Revocation, Resend: Idempotent, Advice: revokeAgain},
 	{Path: api.TokenServiceSessionsProcedure, Class: Sessions},
 
-	{Path: api.LoginServiceLoginProcedure, Class: Write, Resend: Repeatable, Streamed: true, Format: 2, Advice: logInAgain},
+	{Path: api.LoginServiceLoginProcedure, Class: Write, Resend: Repeatable, Streamed: true, Format: 2, HasNewField: hasThumbprint, Advice: logInAgain},
 	{Path: api.LoginServiceRefreshProcedure, Class: Write, Resend: Repeatable, Streamed: true, Format: 2, Advice: refreshAgain},
 	{Path: api.LoginServiceAdoptProcedure, Class: Write, Resend: Repeatable, Streamed: true, Format: 2, Advice: seeSessions},
 	{Path: api.LoginServiceRevokeOthersProcedure, Class: Revocation, Resend: Idempotent, Format: 2, Advice: revokeAgain},
 	{Path: api.LoginServiceSetClaimsProcedure, Class: Revocation, Resend: Idempotent, Format: 2, Advice: setAgain},
 	{Path: api.OrderServiceNextProcedure, Name: "NextOrder", Class: Revocation, Resend: Repeatable, Format: 3, Advice: logInAgain},
 	{Path: api.OrderServiceNextForLoginProcedure, Class: Write, Resend: Repeatable, Format: 3, Advice: logInAgain},
+
+	{Path: api.DeviceServiceRegisterProcedure, Class: Write, Resend: Repeatable, Streamed: true, Format: 3, Advice: seeSessions},
+	{Path: api.DeviceServiceChallengeProcedure, Class: Read, Streamed: true, Format: 3},
+	{Path: api.DeviceServiceRefreshBoundProcedure, Class: Write, Resend: Repeatable, Streamed: true, Format: 3, Advice: refreshAgain},
 
 	{Path: api.LeaseServiceFollowProcedure, Class: Follow, Streamed: true},
 	{Path: api.WatchServiceAliveProcedure, Class: Read, Streamed: true, Format: 2},

@@ -14,6 +14,10 @@ const (
 	forRefresh purpose = 1
 	forID      purpose = 2
 	forGrant   purpose = 3
+
+	forDeviceID     purpose = 4
+	forRegistration purpose = 5
+	forChallenge    purpose = 6
 )
 
 // derive returns the HMAC-SHA-256 of a purpose and a text under a session's secret.
@@ -34,6 +38,9 @@ const idLen = 22
 func BindID(id string, key *secret.Key) string {
 	return id + base64url.EncodeToString(derive(key, forID, id)[:16])
 }
+
+// CanRefresh reports whether the token's jti is from BindID, as it is in sessions that can refresh.
+func (v Verified) CanRefresh() bool { return len(v.ID) > idLen }
 
 // Bound reports whether BindID made the token's jti with the secret.
 func (c Claimed) Bound(key *secret.Key) bool {

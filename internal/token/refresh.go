@@ -24,8 +24,26 @@ const (
 	MaxRefreshLen = len(refreshPrefix) + keyIDLen + ((refreshHead+2*identity.MaxName+sha256.Size)*8+5)/6
 )
 
-// Refresh is the content of a refresh token. User and Session are valid names.
+// Use says what a token of this form is for. Each has its own prefix and MAC, so none can stand in for another.
+type Use int
+
+const (
+	// UseRefresh is a refresh token.
+	UseRefresh Use = iota
+	// UseDeviceID is DBSC's session identifier, which only locates the session.
+	UseDeviceID
+	// UseRegistration is the challenge against which a browser registers its key.
+	UseRegistration
+)
+
+var uses = [...]struct {
+	prefix  string
+	purpose purpose
+}{UseRefresh: {refreshPrefix, forRefresh}, UseDeviceID: {"kqd_", forDeviceID}, UseRegistration: {"kqc_", forRegistration}}
+
+// Refresh is the content of a refresh token, or of a token with another Use. User and Session are valid names.
 type Refresh struct {
+	Use           Use
 	User, Session string
 	// SecretID is the id of the session's secret, in the form of a key id.
 	SecretID string
@@ -37,8 +55,20 @@ type Refresh struct {
 func IsRefresh(s string) bool { return strings.HasPrefix(s, refreshPrefix) }
 
 // ParseRefresh reads a refresh token without checking its MAC. It returns false for text that Sign cannot have written.
-func ParseRefresh(raw string) (Refresh, bool) {
-	rest, ok := strings.CutPrefix(raw, refreshPrefix)
+func ParseRefresh(raw string) (Refresh, bool) { return parseUse(UseRefresh, raw) }
+
+// ParseAnyUse is ParseRefresh for all uses.
+func ParseAnyUse(raw string) (Refresh, bool) {
+	for use := range uses {
+		if r, ok := parseUse(Use(use), raw); ok {
+			return r, true
+		}
+	}
+	return Refresh{}, false
+}
+
+func parseUse(use Use, raw string) (Refresh, bool) {
+	rest, ok := strings.CutPrefix(raw, uses[use].prefix)
 	if !ok || len(raw) > MaxRefreshLen || len(rest) < keyIDLen || !isKeyID(rest[:keyIDLen]) {
 		return Refresh{}, false
 	}
@@ -51,7 +81,7 @@ func ParseRefresh(raw string) (Refresh, bool) {
 		return Refresh{}, false
 	}
 	r := Refresh{
-		User: names[:user], Session: names[user:][:session],
+		Use: use, User: names[:user], Session: names[user:][:session],
 		SecretID: rest[:keyIDLen], Number: binary.BigEndian.Uint64([]byte(b[1:9])),
 	}
 	if identity.CheckName(r.User) != nil || identity.CheckName(r.Session) != nil {
@@ -66,8 +96,8 @@ func (r Refresh) Sign(key *secret.Key) string {
 	b = binary.BigEndian.AppendUint64(append(b, refreshVersion), r.Number)
 	b = append(b, byte(len(r.User)-1), byte(len(r.Session)-1))
 	b = append(append(b, r.User...), r.Session...)
-	b = append(b, derive(key, forRefresh, r.SecretID+string(b))...)
-	return refreshPrefix + r.SecretID + base64url.EncodeToString(b)
+	b = append(b, derive(key, uses[r.Use].purpose, r.SecretID+string(b))...)
+	return uses[r.Use].prefix + r.SecretID + base64url.EncodeToString(b)
 }
 
 // Genuine reports whether raw is what Sign returns. It compares in constant time.

@@ -145,6 +145,11 @@ func messages(view *fsm.View, sessions []*fsm.Session) []*v1.Session {
 		}
 		if state, ok := view.RefreshState(s.User(), s.ID()); ok {
 			all[i].RefreshExpiresAt = timestamppb.New(time.Unix(state.Until(), 0))
+			if state.Device.Bound {
+				all[i].Binding = v1.Session_BOUND.Enum()
+			} else if len(state.Device.Key) != 0 {
+				all[i].Binding = v1.Session_REGISTERED.Enum()
+			}
 		}
 	}
 	return all

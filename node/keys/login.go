@@ -32,25 +32,38 @@ func (s *Service) login(ctx context.Context, req *v1.LoginRequest) (*v1.LoginRes
 	if err != nil {
 		return nil, fault.Invalid("claims", "cannot be written as JSON")
 	}
-	// With another audience or other claims it is another login, whatever the request id says.
-	session, request := identify("login", req.GetAudience(), string(claims)+cmp.Or(req.GetRequestId(), token.NewID()))
+	// With another audience, other claims or another key it is another login, whatever the request id says.
+	session, request := identify("login", req.GetAudience(), string(claims)+req.GetDpopJkt()+cmp.Or(req.GetRequestId(), token.NewID()))
 	order := req.Order
 	if s.view().Format() < fsm.OrderFormat {
 		order = nil
 	}
-	res, err := s.begin(ctx, fsm.Login{
-		User: req.GetUser(), Session: cmp.Or(req.GetSession(), session), Request: request, Label: req.GetLabel(),
+	var key token.DeviceKey
+	if req.DpopJkt != nil {
+		key, _ = token.ParseThumbprint(req.GetDpopJkt()) // its form was checked
+	}
+	opened, res, err := s.begin(ctx, fsm.Login{
+		DeviceKey: key,
+		User:      req.GetUser(), Session: cmp.Or(req.GetSession(), session), Request: request, Label: req.GetLabel(),
 		TTL: req.GetTtl().AsDuration(), Idle: req.GetIdle().AsDuration(), Max: req.GetMax().AsDuration(), Order: order,
 	}, req.GetSession() != "", token.Grant{Audience: req.GetAudience(), Claims: req.GetClaims()})
 	if err != nil {
 		return nil, err
 	}
+	defer opened.secret.Wipe()
 	s.metrics.logins.Inc()
-	return &v1.LoginResponse{
+	response := &v1.LoginResponse{
 		Token: res.GetToken(), KeyId: res.GetKeyId(), IssuedAt: res.GetIssuedAt(), ExpiresAt: res.GetExpiresAt(),
 		RefreshToken: res.GetRefreshToken(), SessionExpiresAt: res.GetSessionExpiresAt(), Session: res.GetSession(),
-		Warnings: warnings(res.GetToken()),
-	}, nil
+		Warnings: warnings(res.GetToken()), LoggedInAt: res.GetLoggedInAt(), Bound: res.Bound,
+	}
+	if key != nil {
+		s.metrics.bound.Inc()
+	}
+	if req.GetOfferBinding() {
+		s.offerBinding(response, opened)
+	}
+	return response, nil
 }
 
 // Adopt begins a session for a legacy token. Each audience gets its own session, so that services that share the legacy
@@ -68,13 +81,14 @@ func (s *Service) adopt(ctx context.Context, req *v1.AdoptRequest) (*v1.AdoptRes
 	if err := s.charge(ctx, req.GetUser(), session); err != nil { // a legacy token can be sent in a loop too
 		return nil, err
 	}
-	res, err := s.begin(ctx, fsm.Login{
+	opened, res, err := s.begin(ctx, fsm.Login{
 		User: req.GetUser(), Session: session, Request: request, Label: req.GetLabel(),
 		TTL: req.GetTtl().AsDuration(), LegacyExpires: expires,
 	}, false, token.Grant{Audience: req.GetAudience(), Claims: req.GetClaims()})
 	if err != nil {
 		return nil, err
 	}
+	opened.secret.Wipe()
 	s.metrics.adoptions.Inc()
 	return &v1.AdoptResponse{
 		Token: res.GetToken(), KeyId: res.GetKeyId(), IssuedAt: res.GetIssuedAt(), ExpiresAt: res.GetExpiresAt(),
@@ -90,9 +104,12 @@ func identify(kind string, audience []string, text string) (session string, requ
 }
 
 // begin commits a login with a new secret and key, and signs its tokens. named is set if the caller chose the session's id.
-func (s *Service) begin(ctx context.Context, op fsm.Login, named bool, grant token.Grant) (*v1.RefreshResponse, error) {
+// The caller wipes the session's secret.
+func (s *Service) begin(
+	ctx context.Context, op fsm.Login, named bool, grant token.Grant,
+) (*openSession, *v1.RefreshResponse, error) {
 	if !s.view().Founded() {
-		return nil, fault.ErrNotFounded
+		return nil, nil, fault.ErrNotFounded
 	}
 	op.TokenID = token.NewID()
 	res, err := s.proposeWithKey(ctx, op.User, func(key *fsm.Candidate) (_ fsm.Op, err error) {
@@ -101,21 +118,24 @@ func (s *Service) begin(ctx context.Context, op fsm.Login, named bool, grant tok
 		return op, err
 	})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if res.Grant.Binds && res.Ended > 0 {
 		res.Ended-- // the session that was replaced
 	}
 	s.cfg.Surplus(res.Ended)
+	if err := s.awaitPredecessor(ctx, op, named, res); err != nil {
+		return nil, nil, err
+	}
 	session, err := s.open(op.User, op.Session, res.Grant.State) // a repeat keeps the stored secret and claims
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	defer session.secret.Wipe()
-	if err := s.awaitPredecessor(ctx, op, named, res); err != nil {
-		return nil, err
+	tokens, err := s.signGrant(session, op.TokenID, res)
+	if err != nil {
+		session.secret.Wipe()
 	}
-	return s.signGrant(session, op.TokenID, res)
+	return session, tokens, err
 }
 
 // newSecret returns a new sealed secret, and the grant sealed under it.

@@ -14,6 +14,9 @@ type metrics struct {
 
 	// The outcomes of refreshes.
 	offered, repeated, accessOnly, reused, ended, invalid prometheus.Counter
+	proven, noProof, staleProof, wrongProof               prometheus.Counter
+
+	registered, bound prometheus.Counter
 
 	overBudget *prometheus.CounterVec
 }
@@ -32,7 +35,11 @@ func newMetrics(registry prometheus.Registerer) metrics {
 			"Up to ten users are named; the empty name counts the others.",
 	}, []string{"user"})
 	overBudget.WithLabelValues("")
+	device := factory.NewCounterVec(prometheus.CounterOpts{
+		Name: "keyquorum_device_bindings_total", Help: "Sessions that registered a key, and that became bound, at this node as the leader.",
+	}, []string{"step"}).WithLabelValues
 	return metrics{
+		registered: device("registered"), bound: device("bound"),
 		overBudget: overBudget,
 		logins:     kind("login"), adoptions: kind("adoption"),
 		claims: factory.NewCounter(prometheus.CounterOpts{
@@ -40,16 +47,23 @@ func newMetrics(registry prometheus.Registerer) metrics {
 		}),
 		offered: outcome("offered"), repeated: outcome("repeated"), accessOnly: outcome("access_only"),
 		reused: outcome("reused"), ended: outcome("ended"), invalid: outcome("invalid"),
+		proven: outcome("proven"), noProof: outcome("no_proof"), staleProof: outcome("stale_proof"), wrongProof: outcome("wrong_proof"),
 	}
 }
 
-// countScreened counts a refresh token that a client will not send to the leader.
+// countScreened counts a refresh that is refused without a write.
 func (m *metrics) countScreened(found finding) {
 	switch found {
 	case v1.ScreenResponse_FORGED:
 		m.invalid.Inc()
 	case v1.ScreenResponse_NEVER_ISSUED, v1.ScreenResponse_ENDED, v1.ScreenResponse_ENDING:
 		m.ended.Inc()
+	case v1.ScreenResponse_MISSING_PROOF:
+		m.noProof.Inc()
+	case v1.ScreenResponse_STALE_PROOF:
+		m.staleProof.Inc()
+	case v1.ScreenResponse_WRONG_PROOF:
+		m.wrongProof.Inc()
 	case v1.ScreenResponse_PASSED, v1.ScreenResponse_AHEAD:
 	}
 }

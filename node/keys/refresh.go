@@ -59,11 +59,11 @@ func (s *Service) refresh(
 		return nil, err
 	}
 	defer session.secret.Wipe()
-	if req.Audience != nil && !session.grant.For(req.GetAudience()) {
-		return nil, s.refuse(errAudience)
-	}
-	if err := s.allowAudience(ctx, session.grant.Audience); err != nil {
+	if err := s.allowRefresh(ctx, session, req.Audience); err != nil {
 		return nil, err
+	}
+	if session.state.Device.Bound { // before the budget, which a thief could otherwise use up
+		return nil, s.refusalOf(errNoProof)
 	}
 	if now, _ := s.cfg.Now(); !session.state.Spent(shown.Number, now) { // a thief must not hold up the detection of reuse
 		if err := s.charge(ctx, session.user, session.id); err != nil {
@@ -71,6 +71,14 @@ func (s *Service) refresh(
 		}
 	}
 	return s.exchange(ctx, session, shown.Number)
+}
+
+// allowRefresh checks the session's audiences against that of the request, if it has one, and the caller's limits.
+func (s *Service) allowRefresh(ctx context.Context, session *openSession, audience *string) error {
+	if audience != nil && !session.grant.For(*audience) {
+		return s.refuse(errAudience)
+	}
+	return s.allowAudience(ctx, session.grant.Audience)
 }
 
 func (s *Service) refuse(why error) error {
@@ -117,6 +125,9 @@ func (s *Service) exchange(ctx context.Context, session *openSession, number uin
 	if errors.Is(err, &fsm.Refusal{Code: fsm.CodeSessionEnded}) {
 		return nil, s.awaitEnd(ctx, op.User, err)
 	}
+	if errors.Is(err, &fsm.Refusal{Code: fsm.CodeNoProof}) {
+		return nil, s.refusalOf(errNoProof)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -155,8 +166,21 @@ func (s *Service) signGrant(session *openSession, tokenID string, res fsm.Result
 		SessionExpiresAt: timestamppb.New(time.Unix(state.Expires, 0)),
 	}
 	if number := res.Grant.Offer; number != 0 {
-		offer := token.Refresh{User: session.user, Session: session.id, SecretID: state.Secret.String(), Number: number}
-		response.RefreshToken = new(offer.Sign(session.secret))
+		response.RefreshToken = new(session.sign(token.UseRefresh, number))
+	}
+	if !state.Adopted {
+		response.LoggedInAt, response.Bound = loginFields(time.UnixMilli(state.Started), state.Device.Bound)
 	}
 	return response, nil
+}
+
+// loginFields returns loggedInAt and bound for a response.
+func loginFields(at time.Time, bound bool) (seconds *timestamppb.Timestamp, ifSo *bool) {
+	if !at.IsZero() {
+		seconds = &timestamppb.Timestamp{Seconds: at.Unix()}
+	}
+	if bound {
+		ifSo = new(true)
+	}
+	return seconds, ifSo
 }

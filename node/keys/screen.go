@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keyquorum/keyquorum/fsm"
@@ -38,7 +39,7 @@ func (s *Service) Screen(ctx context.Context, req *v1.ScreenRequest) (*v1.Screen
 		}
 	}
 	for i, raw := range req.GetTokens() {
-		if token.IsRefresh(raw) {
+		if token.IsRefresh(raw) || strings.HasPrefix(raw, proofPrefix) {
 			s.metrics.countScreened(findings[i])
 		}
 	}
@@ -48,34 +49,57 @@ func (s *Service) Screen(ctx context.Context, req *v1.ScreenRequest) (*v1.Screen
 // screenWrite screens the token of a refresh or a logout before that goes to the leader. A node that is stale, or
 // cannot catch up, passes every token.
 func (s *Service) screenWrite(ctx context.Context, raw string) (finding, error) {
+	return s.screenWith(ctx, func(from reading) (finding, error) { return s.screenToken(from, raw), nil })
+}
+
+// screenWith is screenWrite for any check of a state.
+func (s *Service) screenWith(ctx context.Context, screen func(reading) (finding, error)) (finding, error) {
 	from, err := s.readNow(v1.VerifyRequest_BOUNDED)
 	if err != nil || s.cfg.Reading() != nil {
 		return v1.ScreenResponse_PASSED, nil //nolint:nilerr // the leader decides
 	}
-	if found := s.screen(from, raw); found != v1.ScreenResponse_AHEAD {
-		return found, nil
+	if found, err := screen(from); found != v1.ScreenResponse_AHEAD {
+		return found, err
 	}
 	switch from, err = s.catchUpToWrite(ctx); {
 	case err == nil:
-		return s.screen(from, raw), nil
+		return screen(from)
 	case errors.Is(err, errManyAhead):
 		return v1.ScreenResponse_AHEAD, err
 	}
 	return v1.ScreenResponse_PASSED, nil
 }
 
-// screen checks a token as the leader would. The state must be fresh. It can still be behind, but keys and secrets never
+// proofPrefix begins an item of a ScreenRequest that has a proof.
+const proofPrefix = "proof "
+
+// screen checks an item of a ScreenRequest.
+func (s *Service) screen(from reading, item string) finding {
+	both, hasProof := strings.CutPrefix(item, proofPrefix)
+	if !hasProof {
+		return s.screenToken(from, item)
+	}
+	raw, proof, _ := strings.Cut(both, " ")
+	c, err := readClaim(raw, proof)
+	if err != nil {
+		return s.findingOf(from, err, fsm.KeyID{}, trace{})
+	}
+	found, _ := s.screenClaim(from, c)
+	return found
+}
+
+// screenToken checks a token as the leader would. The state must be fresh. It can still be behind, but keys and secrets never
 // come back: so a state that has reached their revision and lacks them proves that they have ended.
-func (s *Service) screen(from reading, raw string) finding {
+func (s *Service) screenToken(from reading, raw string) finding {
 	raw = secret.Unwrap(raw) // as Refresh and Revoke do
-	if shown, ok := token.ParseRefresh(raw); ok {
+	if shown, ok := parseHandle(raw); ok {
 		session, err := s.sessionOf(from, shown, raw)
 		if err == nil {
-			session.secret.Wipe()
+			if session.secret.Wipe(); session.state.Device.Bound && shown.Use == token.UseRefresh {
+				err = errNoProof
+			}
 		}
-		id, _ := fsm.ParseKeyID(shown.SecretID) // its form was checked
-		// Unlike the user's name, the secret's random bits are unknown to strangers.
-		return s.findingOf(from, err, id, trace{random: id.Random})
+		return s.findingOfSession(from, err, shown)
 	}
 	if claimed, ok := token.ParseUnverified(raw); ok {
 		op, err := s.logoutByAccess(from, claimed, raw)
@@ -96,12 +120,22 @@ func (s *Service) screen(from reading, raw string) finding {
 	return s.findingOf(from, refuseForeign(from), fsm.KeyID{}, trace{})
 }
 
+// findingOfSession converts the result of checking a token that names a session's secret.
+func (s *Service) findingOfSession(from reading, err error, shown token.Refresh) finding {
+	id, _ := fsm.ParseKeyID(shown.SecretID) // its form was checked
+	// Unlike the user's name, the secret's random bits are unknown to strangers.
+	return s.findingOf(from, err, id, trace{random: id.Random})
+}
+
 // findingOf converts the result of checking a token that names the key or secret id.
 func (s *Service) findingOf(from reading, err error, id fsm.KeyID, ofSession trace) finding {
+	if refused, ok := errors.AsType[*proofError](err); ok {
+		return refused.found
+	}
 	switch {
 	case errors.Is(err, errAhead):
 		return v1.ScreenResponse_AHEAD
-	case errors.Is(err, errForged):
+	case errors.Is(err, errForged), errors.Is(err, errMalformed):
 		return v1.ScreenResponse_FORGED
 	case !errors.Is(err, errEnded):
 		return v1.ScreenResponse_PASSED
@@ -137,9 +171,17 @@ func (s *Service) refuseScreened(ctx context.Context, raw string) error {
 	if s.leads() || s.view().Format() < fsm.RequiredFormat(fsm.Refresh{}) {
 		return nil
 	}
-	switch found, err := s.screenWrite(ctx, raw); found {
+	found, err := s.screenWrite(ctx, raw)
+	return s.refuseFound(ctx, found, err)
+}
+
+// refuseFound returns the error of a refresh for the results of screenWrite.
+func (s *Service) refuseFound(ctx context.Context, found finding, err error) error {
+	switch found {
 	case v1.ScreenResponse_FORGED:
 		return s.refuse(errForged)
+	case v1.ScreenResponse_MISSING_PROOF:
+		return s.refusalOf(errNoProof)
 	case v1.ScreenResponse_ENDING: // it can be the retry of a refresh that has detected reuse
 		if err := rpc.WillAwaitFinality(ctx); err != nil || s.shareAwaitEnds(ctx) == nil {
 			return err

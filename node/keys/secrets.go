@@ -46,6 +46,11 @@ func (s *Service) open(user, id string, state fsm.RefreshState) (*openSession, e
 	return &openSession{user: user, id: id, state: state, secret: key, grant: grant}, nil
 }
 
+// sign returns a refresh token of the session, or a token with another use.
+func (o *openSession) sign(use token.Use, number uint64) string {
+	return token.Refresh{Use: use, User: o.user, Session: o.id, SecretID: o.state.Secret.String(), Number: number}.Sign(o.secret)
+}
+
 // ownFault marks a missing master key as a fault of this node, so that the caller tries another.
 func ownFault(err error) error {
 	if errors.Is(err, fault.ErrKeyring) {

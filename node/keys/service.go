@@ -1,5 +1,5 @@
 // Package keys issues tokens, each signed with the key of its session, verifies them from the node's
-// memory, rotates the keys, and ends sessions. It implements TokenService, SessionService and LoginService.
+// memory, rotates the keys, and ends sessions. It implements TokenService, SessionService, LoginService and DeviceService.
 package keys
 
 import (

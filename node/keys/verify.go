@@ -168,6 +168,9 @@ func (s *Service) judgeAll(ctx context.Context, from reading, tokens []string, q
 			judged[i].err = err
 		default:
 			judged[i].verdict = answer(q, verified, reason)
+			if res := judged[i].verdict; reason == token.None && verified.CanRefresh() {
+				res.LoggedInAt, res.Bound = loginFields(from.view.LoginOf(verified.Subject, verified.Session))
+			}
 			if reason == token.None && len(q.callerID) > 0 {
 				judged[i].verdict.Kept = s.allowCaching(ctx, from, q, verified)
 			}

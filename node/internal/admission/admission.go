@@ -26,7 +26,7 @@ type Gate struct {
 // record cannot be written. Ticks have no record, so verification continues.
 func (g *Gate) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	switch cmd.Op.(type) {
-	case fsm.Issue, fsm.Login, fsm.Refresh:
+	case fsm.Issue, fsm.Login, fsm.Refresh, fsm.RegisterDevice, fsm.RefreshBound:
 		if err := g.Disk.CheckIssue(); err != nil {
 			return fsm.Result{}, err
 		}

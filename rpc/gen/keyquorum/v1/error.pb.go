@@ -84,6 +84,58 @@ func (Unavailable_Reason) EnumDescriptor() ([]byte, []int) {
 	return file_keyquorum_v1_error_proto_rawDescGZIP(), []int{3, 0}
 }
 
+type ProofRequired_Reason int32
+
+const (
+	// The session is bound, and the request has no proof.
+	ProofRequired_MISSING ProofRequired_Reason = 0
+	// The proof's challenge is missing, old, used or unknown.
+	ProofRequired_STALE ProofRequired_Reason = 1
+	// The proof is malformed, or has the wrong key, signature, method or URL.
+	ProofRequired_WRONG ProofRequired_Reason = 2
+)
+
+// Enum value maps for ProofRequired_Reason.
+var (
+	ProofRequired_Reason_name = map[int32]string{
+		0: "MISSING",
+		1: "STALE",
+		2: "WRONG",
+	}
+	ProofRequired_Reason_value = map[string]int32{
+		"MISSING": 0,
+		"STALE":   1,
+		"WRONG":   2,
+	}
+)
+
+func (x ProofRequired_Reason) Enum() *ProofRequired_Reason {
+	p := new(ProofRequired_Reason)
+	*p = x
+	return p
+}
+
+func (x ProofRequired_Reason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ProofRequired_Reason) Descriptor() protoreflect.EnumDescriptor {
+	return file_keyquorum_v1_error_proto_enumTypes[1].Descriptor()
+}
+
+func (ProofRequired_Reason) Type() protoreflect.EnumType {
+	return &file_keyquorum_v1_error_proto_enumTypes[1]
+}
+
+func (x ProofRequired_Reason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ProofRequired_Reason.Descriptor instead.
+func (ProofRequired_Reason) EnumDescriptor() ([]byte, []int) {
+	return file_keyquorum_v1_error_proto_rawDescGZIP(), []int{5, 0}
+}
+
 // RequestInfo has the id with which to find the request in the answering node's log. Every error has it.
 type RequestInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -312,6 +364,60 @@ func (*OverBudget) Descriptor() ([]byte, []int) {
 	return file_keyquorum_v1_error_proto_rawDescGZIP(), []int{4}
 }
 
+// ProofRequired means that the call needs a good proof of the device's key. Nothing was changed, and the session goes on.
+type ProofRequired struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reason ProofRequired_Reason   `protobuf:"varint,1,opt,name=reason,proto3,enum=keyquorum.v1.ProofRequired_Reason" json:"reason,omitempty"`
+	// With STALE, the challenge to sign.
+	Challenge     string `protobuf:"bytes,2,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProofRequired) Reset() {
+	*x = ProofRequired{}
+	mi := &file_keyquorum_v1_error_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProofRequired) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProofRequired) ProtoMessage() {}
+
+func (x *ProofRequired) ProtoReflect() protoreflect.Message {
+	mi := &file_keyquorum_v1_error_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProofRequired.ProtoReflect.Descriptor instead.
+func (*ProofRequired) Descriptor() ([]byte, []int) {
+	return file_keyquorum_v1_error_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ProofRequired) GetReason() ProofRequired_Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return ProofRequired_MISSING
+}
+
+func (x *ProofRequired) GetChallenge() string {
+	if x != nil {
+		return x.Challenge
+	}
+	return ""
+}
+
 // RetryAt says when the same request can succeed.
 type RetryAt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -322,7 +428,7 @@ type RetryAt struct {
 
 func (x *RetryAt) Reset() {
 	*x = RetryAt{}
-	mi := &file_keyquorum_v1_error_proto_msgTypes[5]
+	mi := &file_keyquorum_v1_error_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -334,7 +440,7 @@ func (x *RetryAt) String() string {
 func (*RetryAt) ProtoMessage() {}
 
 func (x *RetryAt) ProtoReflect() protoreflect.Message {
-	mi := &file_keyquorum_v1_error_proto_msgTypes[5]
+	mi := &file_keyquorum_v1_error_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -347,7 +453,7 @@ func (x *RetryAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryAt.ProtoReflect.Descriptor instead.
 func (*RetryAt) Descriptor() ([]byte, []int) {
-	return file_keyquorum_v1_error_proto_rawDescGZIP(), []int{5}
+	return file_keyquorum_v1_error_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RetryAt) GetTime() *timestamppb.Timestamp {
@@ -379,7 +485,14 @@ const file_keyquorum_v1_error_proto_rawDesc = "" +
 	"\aCUT_OFF\x10\x03\x12\b\n" +
 	"\x04BUSY\x10\x04\"\f\n" +
 	"\n" +
-	"OverBudget\"9\n" +
+	"OverBudget\"\x96\x01\n" +
+	"\rProofRequired\x12:\n" +
+	"\x06reason\x18\x01 \x01(\x0e2\".keyquorum.v1.ProofRequired.ReasonR\x06reason\x12\x1c\n" +
+	"\tchallenge\x18\x02 \x01(\tR\tchallenge\"+\n" +
+	"\x06Reason\x12\v\n" +
+	"\aMISSING\x10\x00\x12\t\n" +
+	"\x05STALE\x10\x01\x12\t\n" +
+	"\x05WRONG\x10\x02\"9\n" +
 	"\aRetryAt\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04timeBAZ?github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1;keyquorumv1b\x06proto3"
 
@@ -395,26 +508,29 @@ func file_keyquorum_v1_error_proto_rawDescGZIP() []byte {
 	return file_keyquorum_v1_error_proto_rawDescData
 }
 
-var file_keyquorum_v1_error_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_keyquorum_v1_error_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_keyquorum_v1_error_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_keyquorum_v1_error_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_keyquorum_v1_error_proto_goTypes = []any{
 	(Unavailable_Reason)(0),       // 0: keyquorum.v1.Unavailable.Reason
-	(*RequestInfo)(nil),           // 1: keyquorum.v1.RequestInfo
-	(*FieldViolation)(nil),        // 2: keyquorum.v1.FieldViolation
-	(*OutcomeUnknown)(nil),        // 3: keyquorum.v1.OutcomeUnknown
-	(*Unavailable)(nil),           // 4: keyquorum.v1.Unavailable
-	(*OverBudget)(nil),            // 5: keyquorum.v1.OverBudget
-	(*RetryAt)(nil),               // 6: keyquorum.v1.RetryAt
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(ProofRequired_Reason)(0),     // 1: keyquorum.v1.ProofRequired.Reason
+	(*RequestInfo)(nil),           // 2: keyquorum.v1.RequestInfo
+	(*FieldViolation)(nil),        // 3: keyquorum.v1.FieldViolation
+	(*OutcomeUnknown)(nil),        // 4: keyquorum.v1.OutcomeUnknown
+	(*Unavailable)(nil),           // 5: keyquorum.v1.Unavailable
+	(*OverBudget)(nil),            // 6: keyquorum.v1.OverBudget
+	(*ProofRequired)(nil),         // 7: keyquorum.v1.ProofRequired
+	(*RetryAt)(nil),               // 8: keyquorum.v1.RetryAt
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
 }
 var file_keyquorum_v1_error_proto_depIdxs = []int32{
 	0, // 0: keyquorum.v1.Unavailable.reason:type_name -> keyquorum.v1.Unavailable.Reason
-	7, // 1: keyquorum.v1.RetryAt.time:type_name -> google.protobuf.Timestamp
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	1, // 1: keyquorum.v1.ProofRequired.reason:type_name -> keyquorum.v1.ProofRequired.Reason
+	9, // 2: keyquorum.v1.RetryAt.time:type_name -> google.protobuf.Timestamp
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_keyquorum_v1_error_proto_init() }
@@ -427,8 +543,8 @@ func file_keyquorum_v1_error_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keyquorum_v1_error_proto_rawDesc), len(file_keyquorum_v1_error_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   6,
+			NumEnums:      2,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

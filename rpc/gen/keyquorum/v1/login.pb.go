@@ -45,7 +45,12 @@ type LoginRequest struct {
 	// Keeps a request that is held up from replacing the session of a newer login. If it is present, only a session from
 	// before this number is replaced; for any other, the call fails with ABORTED. Send 0 first, and after ABORTED a new
 	// number from OrderService.NextForLogin. A cluster of format 2 ignores it.
-	Order         *uint64 `protobuf:"varint,11,opt,name=order,proto3,oneof" json:"order,omitempty"`
+	Order *uint64 `protobuf:"varint,11,opt,name=order,proto3,oneof" json:"order,omitempty"`
+	// Asks for LoginResponse.binding_challenge, with which a browser can register a key.
+	OfferBinding bool `protobuf:"varint,12,opt,name=offer_binding,json=offerBinding,proto3" json:"offer_binding,omitempty"`
+	// Binds the session at once to the key with this JWK SHA-256 thumbprint (RFC 7638, in base64url). It then refreshes
+	// only with a DPoP proof. A repeat of such a login fails with ABORTED. It needs a cluster of format 3.
+	DpopJkt       *string `protobuf:"bytes,13,opt,name=dpop_jkt,json=dpopJkt,proto3,oneof" json:"dpop_jkt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -150,6 +155,20 @@ func (x *LoginRequest) GetOrder() uint64 {
 	return 0
 }
 
+func (x *LoginRequest) GetOfferBinding() bool {
+	if x != nil {
+		return x.OfferBinding
+	}
+	return false
+}
+
+func (x *LoginRequest) GetDpopJkt() string {
+	if x != nil && x.DpopJkt != nil {
+		return *x.DpopJkt
+	}
+	return ""
+}
+
 type LoginResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The access token, as in IssueResponse.
@@ -164,8 +183,14 @@ type LoginResponse struct {
 	// The session's absolute limit.
 	SessionExpiresAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=session_expires_at,json=sessionExpiresAt,proto3" json:"session_expires_at,omitempty"`
 	Session          string                 `protobuf:"bytes,8,opt,name=session,proto3" json:"session,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// For DeviceService.Register. Send it to the browser once, and in no cookie. If it was asked for and is absent, a
+	// warning says why.
+	BindingChallenge *string `protobuf:"bytes,9,opt,name=binding_challenge,json=bindingChallenge,proto3,oneof" json:"binding_challenge,omitempty"`
+	// As in VerifyResponse.
+	LoggedInAt    *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=logged_in_at,json=loggedInAt,proto3" json:"logged_in_at,omitempty"`
+	Bound         *bool                  `protobuf:"varint,11,opt,name=bound,proto3,oneof" json:"bound,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LoginResponse) Reset() {
@@ -254,6 +279,27 @@ func (x *LoginResponse) GetSession() string {
 	return ""
 }
 
+func (x *LoginResponse) GetBindingChallenge() string {
+	if x != nil && x.BindingChallenge != nil {
+		return *x.BindingChallenge
+	}
+	return ""
+}
+
+func (x *LoginResponse) GetLoggedInAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LoggedInAt
+	}
+	return nil
+}
+
+func (x *LoginResponse) GetBound() bool {
+	if x != nil && x.Bound != nil {
+		return *x.Bound
+	}
+	return false
+}
+
 type RefreshRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	RefreshToken string                 `protobuf:"bytes,1,opt,name=refresh_token,json=refreshToken,proto3" json:"refresh_token,omitempty"`
@@ -322,8 +368,11 @@ type RefreshResponse struct {
 	SessionExpiresAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=session_expires_at,json=sessionExpiresAt,proto3" json:"session_expires_at,omitempty"`
 	Session          string                 `protobuf:"bytes,8,opt,name=session,proto3" json:"session,omitempty"`
 	User             string                 `protobuf:"bytes,9,opt,name=user,proto3" json:"user,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// As in VerifyResponse.
+	LoggedInAt    *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=logged_in_at,json=loggedInAt,proto3" json:"logged_in_at,omitempty"`
+	Bound         *bool                  `protobuf:"varint,11,opt,name=bound,proto3,oneof" json:"bound,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RefreshResponse) Reset() {
@@ -410,6 +459,20 @@ func (x *RefreshResponse) GetUser() string {
 		return x.User
 	}
 	return ""
+}
+
+func (x *RefreshResponse) GetLoggedInAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LoggedInAt
+	}
+	return nil
+}
+
+func (x *RefreshResponse) GetBound() bool {
+	if x != nil && x.Bound != nil {
+		return *x.Bound
+	}
+	return false
 }
 
 type RevokeOthersRequest struct {
@@ -914,7 +977,7 @@ var File_keyquorum_v1_login_proto protoreflect.FileDescriptor
 
 const file_keyquorum_v1_login_proto_rawDesc = "" +
 	"\n" +
-	"\x18keyquorum/v1/login.proto\x12\fkeyquorum.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18keyquorum/v1/token.proto\"\xfb\x02\n" +
+	"\x18keyquorum/v1/login.proto\x12\fkeyquorum.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18keyquorum/v1/token.proto\"\xcd\x03\n" +
 	"\fLoginRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\asession\x18\x02 \x01(\tR\asession\x12+\n" +
@@ -927,9 +990,12 @@ const file_keyquorum_v1_login_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\n" +
 	" \x01(\tR\trequestId\x12\x19\n" +
-	"\x05order\x18\v \x01(\x04H\x01R\x05order\x88\x01\x01B\b\n" +
+	"\x05order\x18\v \x01(\x04H\x01R\x05order\x88\x01\x01\x12#\n" +
+	"\roffer_binding\x18\f \x01(\bR\fofferBinding\x12\x1e\n" +
+	"\bdpop_jkt\x18\r \x01(\tH\x02R\adpopJkt\x88\x01\x01B\b\n" +
 	"\x06_labelB\b\n" +
-	"\x06_order\"\xd5\x02\n" +
+	"\x06_orderB\v\n" +
+	"\t_dpop_jkt\"\x80\x04\n" +
 	"\rLoginResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x15\n" +
 	"\x06key_id\x18\x02 \x01(\tR\x05keyId\x127\n" +
@@ -939,11 +1005,18 @@ const file_keyquorum_v1_login_proto_rawDesc = "" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12#\n" +
 	"\rrefresh_token\x18\x06 \x01(\tR\frefreshToken\x12H\n" +
 	"\x12session_expires_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10sessionExpiresAt\x12\x18\n" +
-	"\asession\x18\b \x01(\tR\asession\"c\n" +
+	"\asession\x18\b \x01(\tR\asession\x120\n" +
+	"\x11binding_challenge\x18\t \x01(\tH\x00R\x10bindingChallenge\x88\x01\x01\x12<\n" +
+	"\flogged_in_at\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"loggedInAt\x12\x19\n" +
+	"\x05bound\x18\v \x01(\bH\x01R\x05bound\x88\x01\x01B\x14\n" +
+	"\x12_binding_challengeB\b\n" +
+	"\x06_bound\"c\n" +
 	"\x0eRefreshRequest\x12#\n" +
 	"\rrefresh_token\x18\x01 \x01(\tR\frefreshToken\x12\x1f\n" +
 	"\baudience\x18\x02 \x01(\tH\x00R\baudience\x88\x01\x01B\v\n" +
-	"\t_audience\"\xe6\x02\n" +
+	"\t_audience\"\xc9\x03\n" +
 	"\x0fRefreshResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x15\n" +
 	"\x06key_id\x18\x02 \x01(\tR\x05keyId\x127\n" +
@@ -953,8 +1026,13 @@ const file_keyquorum_v1_login_proto_rawDesc = "" +
 	"\rrefresh_token\x18\x06 \x01(\tH\x00R\frefreshToken\x88\x01\x01\x12H\n" +
 	"\x12session_expires_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10sessionExpiresAt\x12\x18\n" +
 	"\asession\x18\b \x01(\tR\asession\x12\x12\n" +
-	"\x04user\x18\t \x01(\tR\x04userB\x10\n" +
-	"\x0e_refresh_token\"b\n" +
+	"\x04user\x18\t \x01(\tR\x04user\x12<\n" +
+	"\flogged_in_at\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"loggedInAt\x12\x19\n" +
+	"\x05bound\x18\v \x01(\bH\x01R\x05bound\x88\x01\x01B\x10\n" +
+	"\x0e_refresh_tokenB\b\n" +
+	"\x06_bound\"b\n" +
 	"\x13RevokeOthersRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12&\n" +
 	"\fkeep_session\x18\x02 \x01(\tH\x00R\vkeepSession\x88\x01\x01B\x0f\n" +
@@ -1045,33 +1123,35 @@ var file_keyquorum_v1_login_proto_depIdxs = []int32{
 	12, // 4: keyquorum.v1.LoginResponse.issued_at:type_name -> google.protobuf.Timestamp
 	12, // 5: keyquorum.v1.LoginResponse.expires_at:type_name -> google.protobuf.Timestamp
 	12, // 6: keyquorum.v1.LoginResponse.session_expires_at:type_name -> google.protobuf.Timestamp
-	12, // 7: keyquorum.v1.RefreshResponse.issued_at:type_name -> google.protobuf.Timestamp
-	12, // 8: keyquorum.v1.RefreshResponse.expires_at:type_name -> google.protobuf.Timestamp
-	12, // 9: keyquorum.v1.RefreshResponse.session_expires_at:type_name -> google.protobuf.Timestamp
-	13, // 10: keyquorum.v1.RevokeOthersResponse.finality:type_name -> keyquorum.v1.Finality
-	11, // 11: keyquorum.v1.SetClaimsRequest.claims:type_name -> google.protobuf.Struct
-	13, // 12: keyquorum.v1.SetClaimsResponse.finality:type_name -> keyquorum.v1.Finality
-	10, // 13: keyquorum.v1.AdoptRequest.ttl:type_name -> google.protobuf.Duration
-	11, // 14: keyquorum.v1.AdoptRequest.claims:type_name -> google.protobuf.Struct
-	12, // 15: keyquorum.v1.AdoptRequest.legacy_expires_at:type_name -> google.protobuf.Timestamp
-	12, // 16: keyquorum.v1.AdoptResponse.issued_at:type_name -> google.protobuf.Timestamp
-	12, // 17: keyquorum.v1.AdoptResponse.expires_at:type_name -> google.protobuf.Timestamp
-	12, // 18: keyquorum.v1.AdoptResponse.session_expires_at:type_name -> google.protobuf.Timestamp
-	0,  // 19: keyquorum.v1.LoginService.Login:input_type -> keyquorum.v1.LoginRequest
-	2,  // 20: keyquorum.v1.LoginService.Refresh:input_type -> keyquorum.v1.RefreshRequest
-	4,  // 21: keyquorum.v1.LoginService.RevokeOthers:input_type -> keyquorum.v1.RevokeOthersRequest
-	6,  // 22: keyquorum.v1.LoginService.SetClaims:input_type -> keyquorum.v1.SetClaimsRequest
-	8,  // 23: keyquorum.v1.LoginService.Adopt:input_type -> keyquorum.v1.AdoptRequest
-	1,  // 24: keyquorum.v1.LoginService.Login:output_type -> keyquorum.v1.LoginResponse
-	3,  // 25: keyquorum.v1.LoginService.Refresh:output_type -> keyquorum.v1.RefreshResponse
-	5,  // 26: keyquorum.v1.LoginService.RevokeOthers:output_type -> keyquorum.v1.RevokeOthersResponse
-	7,  // 27: keyquorum.v1.LoginService.SetClaims:output_type -> keyquorum.v1.SetClaimsResponse
-	9,  // 28: keyquorum.v1.LoginService.Adopt:output_type -> keyquorum.v1.AdoptResponse
-	24, // [24:29] is the sub-list for method output_type
-	19, // [19:24] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	12, // 7: keyquorum.v1.LoginResponse.logged_in_at:type_name -> google.protobuf.Timestamp
+	12, // 8: keyquorum.v1.RefreshResponse.issued_at:type_name -> google.protobuf.Timestamp
+	12, // 9: keyquorum.v1.RefreshResponse.expires_at:type_name -> google.protobuf.Timestamp
+	12, // 10: keyquorum.v1.RefreshResponse.session_expires_at:type_name -> google.protobuf.Timestamp
+	12, // 11: keyquorum.v1.RefreshResponse.logged_in_at:type_name -> google.protobuf.Timestamp
+	13, // 12: keyquorum.v1.RevokeOthersResponse.finality:type_name -> keyquorum.v1.Finality
+	11, // 13: keyquorum.v1.SetClaimsRequest.claims:type_name -> google.protobuf.Struct
+	13, // 14: keyquorum.v1.SetClaimsResponse.finality:type_name -> keyquorum.v1.Finality
+	10, // 15: keyquorum.v1.AdoptRequest.ttl:type_name -> google.protobuf.Duration
+	11, // 16: keyquorum.v1.AdoptRequest.claims:type_name -> google.protobuf.Struct
+	12, // 17: keyquorum.v1.AdoptRequest.legacy_expires_at:type_name -> google.protobuf.Timestamp
+	12, // 18: keyquorum.v1.AdoptResponse.issued_at:type_name -> google.protobuf.Timestamp
+	12, // 19: keyquorum.v1.AdoptResponse.expires_at:type_name -> google.protobuf.Timestamp
+	12, // 20: keyquorum.v1.AdoptResponse.session_expires_at:type_name -> google.protobuf.Timestamp
+	0,  // 21: keyquorum.v1.LoginService.Login:input_type -> keyquorum.v1.LoginRequest
+	2,  // 22: keyquorum.v1.LoginService.Refresh:input_type -> keyquorum.v1.RefreshRequest
+	4,  // 23: keyquorum.v1.LoginService.RevokeOthers:input_type -> keyquorum.v1.RevokeOthersRequest
+	6,  // 24: keyquorum.v1.LoginService.SetClaims:input_type -> keyquorum.v1.SetClaimsRequest
+	8,  // 25: keyquorum.v1.LoginService.Adopt:input_type -> keyquorum.v1.AdoptRequest
+	1,  // 26: keyquorum.v1.LoginService.Login:output_type -> keyquorum.v1.LoginResponse
+	3,  // 27: keyquorum.v1.LoginService.Refresh:output_type -> keyquorum.v1.RefreshResponse
+	5,  // 28: keyquorum.v1.LoginService.RevokeOthers:output_type -> keyquorum.v1.RevokeOthersResponse
+	7,  // 29: keyquorum.v1.LoginService.SetClaims:output_type -> keyquorum.v1.SetClaimsResponse
+	9,  // 30: keyquorum.v1.LoginService.Adopt:output_type -> keyquorum.v1.AdoptResponse
+	26, // [26:31] is the sub-list for method output_type
+	21, // [21:26] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_keyquorum_v1_login_proto_init() }
@@ -1081,6 +1161,7 @@ func file_keyquorum_v1_login_proto_init() {
 	}
 	file_keyquorum_v1_token_proto_init()
 	file_keyquorum_v1_login_proto_msgTypes[0].OneofWrappers = []any{}
+	file_keyquorum_v1_login_proto_msgTypes[1].OneofWrappers = []any{}
 	file_keyquorum_v1_login_proto_msgTypes[2].OneofWrappers = []any{}
 	file_keyquorum_v1_login_proto_msgTypes[3].OneofWrappers = []any{}
 	file_keyquorum_v1_login_proto_msgTypes[4].OneofWrappers = []any{}

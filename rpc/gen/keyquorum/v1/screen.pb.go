@@ -36,6 +36,10 @@ const (
 	ScreenResponse_ENDING ScreenResponse_Finding = 4
 	// The token is newer than the node's state, and the node could not catch up. It may be genuine.
 	ScreenResponse_AHEAD ScreenResponse_Finding = 5
+	// The session goes on, but a refresh would fail with ProofRequired and this reason.
+	ScreenResponse_MISSING_PROOF ScreenResponse_Finding = 6
+	ScreenResponse_STALE_PROOF   ScreenResponse_Finding = 7
+	ScreenResponse_WRONG_PROOF   ScreenResponse_Finding = 8
 )
 
 // Enum value maps for ScreenResponse_Finding.
@@ -47,14 +51,20 @@ var (
 		3: "ENDED",
 		4: "ENDING",
 		5: "AHEAD",
+		6: "MISSING_PROOF",
+		7: "STALE_PROOF",
+		8: "WRONG_PROOF",
 	}
 	ScreenResponse_Finding_value = map[string]int32{
-		"PASSED":       0,
-		"FORGED":       1,
-		"NEVER_ISSUED": 2,
-		"ENDED":        3,
-		"ENDING":       4,
-		"AHEAD":        5,
+		"PASSED":        0,
+		"FORGED":        1,
+		"NEVER_ISSUED":  2,
+		"ENDED":         3,
+		"ENDING":        4,
+		"AHEAD":         5,
+		"MISSING_PROOF": 6,
+		"STALE_PROOF":   7,
+		"WRONG_PROOF":   8,
 	}
 )
 
@@ -87,7 +97,8 @@ func (ScreenResponse_Finding) EnumDescriptor() ([]byte, []int) {
 
 type ScreenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 256.
+	// At most 256. Device ids count as tokens. To screen a proof, send "proof TOKEN PROOF", where TOKEN is empty for a
+	// registration.
 	Tokens        []string `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -261,9 +272,9 @@ const file_keyquorum_v1_screen_proto_rawDesc = "" +
 	"\n" +
 	"\x19keyquorum/v1/screen.proto\x12\fkeyquorum.v1\x1a\x18keyquorum/v1/token.proto\"'\n" +
 	"\rScreenRequest\x12\x16\n" +
-	"\x06tokens\x18\x01 \x03(\tR\x06tokens\"\xa9\x01\n" +
+	"\x06tokens\x18\x01 \x03(\tR\x06tokens\"\xdf\x01\n" +
 	"\x0eScreenResponse\x12@\n" +
-	"\bfindings\x18\x01 \x03(\x0e2$.keyquorum.v1.ScreenResponse.FindingR\bfindings\"U\n" +
+	"\bfindings\x18\x01 \x03(\x0e2$.keyquorum.v1.ScreenResponse.FindingR\bfindings\"\x8a\x01\n" +
 	"\aFinding\x12\n" +
 	"\n" +
 	"\x06PASSED\x10\x00\x12\n" +
@@ -273,7 +284,10 @@ const file_keyquorum_v1_screen_proto_rawDesc = "" +
 	"\x05ENDED\x10\x03\x12\n" +
 	"\n" +
 	"\x06ENDING\x10\x04\x12\t\n" +
-	"\x05AHEAD\x10\x05\"\x12\n" +
+	"\x05AHEAD\x10\x05\x12\x11\n" +
+	"\rMISSING_PROOF\x10\x06\x12\x0f\n" +
+	"\vSTALE_PROOF\x10\a\x12\x0f\n" +
+	"\vWRONG_PROOF\x10\b\"\x12\n" +
 	"\x10AwaitEndsRequest\"G\n" +
 	"\x11AwaitEndsResponse\x122\n" +
 	"\bfinality\x18\x01 \x01(\v2\x16.keyquorum.v1.FinalityR\bfinality2\xa7\x01\n" +

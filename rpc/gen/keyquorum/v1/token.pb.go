@@ -155,6 +155,57 @@ func (VerifyResponse_Reason) EnumDescriptor() ([]byte, []int) {
 	return file_keyquorum_v1_token_proto_rawDescGZIP(), []int{4, 0}
 }
 
+type Session_Binding int32
+
+const (
+	Session_UNBOUND Session_Binding = 0
+	// A browser has registered a key, but has not refreshed with it yet. Until then the refresh token works.
+	Session_REGISTERED Session_Binding = 1
+	// The session refreshes only with a signature by the device's key.
+	Session_BOUND Session_Binding = 2
+)
+
+// Enum value maps for Session_Binding.
+var (
+	Session_Binding_name = map[int32]string{
+		0: "UNBOUND",
+		1: "REGISTERED",
+		2: "BOUND",
+	}
+	Session_Binding_value = map[string]int32{
+		"UNBOUND":    0,
+		"REGISTERED": 1,
+		"BOUND":      2,
+	}
+)
+
+func (x Session_Binding) Enum() *Session_Binding {
+	p := new(Session_Binding)
+	*p = x
+	return p
+}
+
+func (x Session_Binding) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Session_Binding) Descriptor() protoreflect.EnumDescriptor {
+	return file_keyquorum_v1_token_proto_enumTypes[2].Descriptor()
+}
+
+func (Session_Binding) Type() protoreflect.EnumType {
+	return &file_keyquorum_v1_token_proto_enumTypes[2]
+}
+
+func (x Session_Binding) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Session_Binding.Descriptor instead.
+func (Session_Binding) EnumDescriptor() ([]byte, []int) {
+	return file_keyquorum_v1_token_proto_rawDescGZIP(), []int{10, 0}
+}
+
 type IssueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The user, which becomes the token's sub: 1 to 256 bytes of UTF-8 without control characters.
@@ -506,6 +557,10 @@ type VerifyResponse struct {
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// Absent if the caller must not keep the verdict.
 	Kept *Kept `protobuf:"bytes,9,opt,name=kept,proto3" json:"kept,omitempty"`
+	// When the session began, in whole seconds. Only sessions that can refresh have it, and no adopted ones.
+	LoggedInAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=logged_in_at,json=loggedInAt,proto3" json:"logged_in_at,omitempty"`
+	// True if the session is bound to a device, and otherwise absent.
+	Bound *bool `protobuf:"varint,11,opt,name=bound,proto3,oneof" json:"bound,omitempty"`
 	// The former name of user. Only Verify sets it, and only in JSON.
 	//
 	// Deprecated: Marked as deprecated in keyquorum/v1/token.proto.
@@ -605,6 +660,20 @@ func (x *VerifyResponse) GetKept() *Kept {
 		return x.Kept
 	}
 	return nil
+}
+
+func (x *VerifyResponse) GetLoggedInAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LoggedInAt
+	}
+	return nil
+}
+
+func (x *VerifyResponse) GetBound() bool {
+	if x != nil && x.Bound != nil {
+		return *x.Bound
+	}
+	return false
 }
 
 // Deprecated: Marked as deprecated in keyquorum/v1/token.proto.
@@ -975,8 +1044,10 @@ type Session struct {
 	Label    *string `protobuf:"bytes,8,opt,name=label,proto3,oneof" json:"label,omitempty"`
 	// Present if the session can refresh: when it ends without another refresh. Without a key_id it is dormant.
 	RefreshExpiresAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=refresh_expires_at,json=refreshExpiresAt,proto3" json:"refresh_expires_at,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Absent if the session has no device key.
+	Binding       *Session_Binding `protobuf:"varint,10,opt,name=binding,proto3,enum=keyquorum.v1.Session_Binding,oneof" json:"binding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Session) Reset() {
@@ -1070,6 +1141,13 @@ func (x *Session) GetRefreshExpiresAt() *timestamppb.Timestamp {
 		return x.RefreshExpiresAt
 	}
 	return nil
+}
+
+func (x *Session) GetBinding() Session_Binding {
+	if x != nil && x.Binding != nil {
+		return *x.Binding
+	}
+	return Session_UNBOUND
 }
 
 type SessionsRequest struct {
@@ -1293,7 +1371,7 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x120\n" +
-	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xed\x04\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xd0\x05\n" +
 	"\x0eVerifyResponse\x12\x14\n" +
 	"\x05valid\x18\x01 \x01(\bR\x05valid\x12;\n" +
 	"\x06reason\x18\x02 \x01(\x0e2#.keyquorum.v1.VerifyResponse.ReasonR\x06reason\x12\x17\n" +
@@ -1304,8 +1382,12 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\tissued_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bissuedAt\x129\n" +
 	"\n" +
 	"expires_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12&\n" +
-	"\x04kept\x18\t \x01(\v2\x12.keyquorum.v1.KeptR\x04kept\x12!\n" +
-	"\asubject\x18\x0f \x01(\tB\x02\x18\x01H\x03R\asubject\x88\x01\x01\"\x97\x01\n" +
+	"\x04kept\x18\t \x01(\v2\x12.keyquorum.v1.KeptR\x04kept\x12<\n" +
+	"\flogged_in_at\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"loggedInAt\x12\x19\n" +
+	"\x05bound\x18\v \x01(\bH\x03R\x05bound\x88\x01\x01\x12!\n" +
+	"\asubject\x18\x0f \x01(\tB\x02\x18\x01H\x04R\asubject\x88\x01\x01\"\x97\x01\n" +
 	"\x06Reason\x12\b\n" +
 	"\x04NONE\x10\x00\x12\r\n" +
 	"\tMALFORMED\x10\x01\x12\v\n" +
@@ -1318,7 +1400,8 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\x05_userB\n" +
 	"\n" +
 	"\b_sessionB\t\n" +
-	"\a_key_idB\n" +
+	"\a_key_idB\b\n" +
+	"\x06_boundB\n" +
 	"\n" +
 	"\b_subject\"\xd1\x01\n" +
 	"\x12VerifyBatchRequest\x12\x16\n" +
@@ -1354,7 +1437,7 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\x04took\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04took\x12\"\n" +
 	"\n" +
 	"waited_for\x18\x04 \x01(\tH\x00R\twaitedFor\x88\x01\x01B\r\n" +
-	"\v_waited_for\"\x8c\x03\n" +
+	"\v_waited_for\"\x89\x04\n" +
 	"\aSession\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\asession\x18\x02 \x01(\tR\asession\x129\n" +
@@ -1368,8 +1451,17 @@ const file_keyquorum_v1_token_proto_rawDesc = "" +
 	"\n" +
 	"old_key_id\x18\a \x01(\tR\boldKeyId\x12\x19\n" +
 	"\x05label\x18\b \x01(\tH\x00R\x05label\x88\x01\x01\x12H\n" +
-	"\x12refresh_expires_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x10refreshExpiresAtB\b\n" +
-	"\x06_label\"%\n" +
+	"\x12refresh_expires_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x10refreshExpiresAt\x12<\n" +
+	"\abinding\x18\n" +
+	" \x01(\x0e2\x1d.keyquorum.v1.Session.BindingH\x01R\abinding\x88\x01\x01\"1\n" +
+	"\aBinding\x12\v\n" +
+	"\aUNBOUND\x10\x00\x12\x0e\n" +
+	"\n" +
+	"REGISTERED\x10\x01\x12\t\n" +
+	"\x05BOUND\x10\x02B\b\n" +
+	"\x06_labelB\n" +
+	"\n" +
+	"\b_binding\"%\n" +
 	"\x0fSessionsRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\"a\n" +
 	"\x10SessionsResponse\x121\n" +
@@ -1394,66 +1486,69 @@ func file_keyquorum_v1_token_proto_rawDescGZIP() []byte {
 	return file_keyquorum_v1_token_proto_rawDescData
 }
 
-var file_keyquorum_v1_token_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_keyquorum_v1_token_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_keyquorum_v1_token_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_keyquorum_v1_token_proto_goTypes = []any{
 	(VerifyRequest_Consistency)(0),     // 0: keyquorum.v1.VerifyRequest.Consistency
 	(VerifyResponse_Reason)(0),         // 1: keyquorum.v1.VerifyResponse.Reason
-	(*IssueRequest)(nil),               // 2: keyquorum.v1.IssueRequest
-	(*IssueResponse)(nil),              // 3: keyquorum.v1.IssueResponse
-	(*VerifyRequest)(nil),              // 4: keyquorum.v1.VerifyRequest
-	(*Kept)(nil),                       // 5: keyquorum.v1.Kept
-	(*VerifyResponse)(nil),             // 6: keyquorum.v1.VerifyResponse
-	(*VerifyBatchRequest)(nil),         // 7: keyquorum.v1.VerifyBatchRequest
-	(*VerifyBatchResponse)(nil),        // 8: keyquorum.v1.VerifyBatchResponse
-	(*RevokeRequest)(nil),              // 9: keyquorum.v1.RevokeRequest
-	(*RevokeResponse)(nil),             // 10: keyquorum.v1.RevokeResponse
-	(*Finality)(nil),                   // 11: keyquorum.v1.Finality
-	(*Session)(nil),                    // 12: keyquorum.v1.Session
-	(*SessionsRequest)(nil),            // 13: keyquorum.v1.SessionsRequest
-	(*SessionsResponse)(nil),           // 14: keyquorum.v1.SessionsResponse
-	(*VerifyBatchResponse_Result)(nil), // 15: keyquorum.v1.VerifyBatchResponse.Result
-	(*durationpb.Duration)(nil),        // 16: google.protobuf.Duration
-	(*structpb.Struct)(nil),            // 17: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil),      // 18: google.protobuf.Timestamp
+	(Session_Binding)(0),               // 2: keyquorum.v1.Session.Binding
+	(*IssueRequest)(nil),               // 3: keyquorum.v1.IssueRequest
+	(*IssueResponse)(nil),              // 4: keyquorum.v1.IssueResponse
+	(*VerifyRequest)(nil),              // 5: keyquorum.v1.VerifyRequest
+	(*Kept)(nil),                       // 6: keyquorum.v1.Kept
+	(*VerifyResponse)(nil),             // 7: keyquorum.v1.VerifyResponse
+	(*VerifyBatchRequest)(nil),         // 8: keyquorum.v1.VerifyBatchRequest
+	(*VerifyBatchResponse)(nil),        // 9: keyquorum.v1.VerifyBatchResponse
+	(*RevokeRequest)(nil),              // 10: keyquorum.v1.RevokeRequest
+	(*RevokeResponse)(nil),             // 11: keyquorum.v1.RevokeResponse
+	(*Finality)(nil),                   // 12: keyquorum.v1.Finality
+	(*Session)(nil),                    // 13: keyquorum.v1.Session
+	(*SessionsRequest)(nil),            // 14: keyquorum.v1.SessionsRequest
+	(*SessionsResponse)(nil),           // 15: keyquorum.v1.SessionsResponse
+	(*VerifyBatchResponse_Result)(nil), // 16: keyquorum.v1.VerifyBatchResponse.Result
+	(*durationpb.Duration)(nil),        // 17: google.protobuf.Duration
+	(*structpb.Struct)(nil),            // 18: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil),      // 19: google.protobuf.Timestamp
 }
 var file_keyquorum_v1_token_proto_depIdxs = []int32{
-	16, // 0: keyquorum.v1.IssueRequest.ttl:type_name -> google.protobuf.Duration
-	17, // 1: keyquorum.v1.IssueRequest.claims:type_name -> google.protobuf.Struct
-	18, // 2: keyquorum.v1.IssueResponse.issued_at:type_name -> google.protobuf.Timestamp
-	18, // 3: keyquorum.v1.IssueResponse.expires_at:type_name -> google.protobuf.Timestamp
+	17, // 0: keyquorum.v1.IssueRequest.ttl:type_name -> google.protobuf.Duration
+	18, // 1: keyquorum.v1.IssueRequest.claims:type_name -> google.protobuf.Struct
+	19, // 2: keyquorum.v1.IssueResponse.issued_at:type_name -> google.protobuf.Timestamp
+	19, // 3: keyquorum.v1.IssueResponse.expires_at:type_name -> google.protobuf.Timestamp
 	0,  // 4: keyquorum.v1.VerifyRequest.consistency:type_name -> keyquorum.v1.VerifyRequest.Consistency
-	18, // 5: keyquorum.v1.Kept.until:type_name -> google.protobuf.Timestamp
+	19, // 5: keyquorum.v1.Kept.until:type_name -> google.protobuf.Timestamp
 	1,  // 6: keyquorum.v1.VerifyResponse.reason:type_name -> keyquorum.v1.VerifyResponse.Reason
-	17, // 7: keyquorum.v1.VerifyResponse.claims:type_name -> google.protobuf.Struct
-	18, // 8: keyquorum.v1.VerifyResponse.issued_at:type_name -> google.protobuf.Timestamp
-	18, // 9: keyquorum.v1.VerifyResponse.expires_at:type_name -> google.protobuf.Timestamp
-	5,  // 10: keyquorum.v1.VerifyResponse.kept:type_name -> keyquorum.v1.Kept
-	0,  // 11: keyquorum.v1.VerifyBatchRequest.consistency:type_name -> keyquorum.v1.VerifyRequest.Consistency
-	15, // 12: keyquorum.v1.VerifyBatchResponse.results:type_name -> keyquorum.v1.VerifyBatchResponse.Result
-	11, // 13: keyquorum.v1.RevokeResponse.finality:type_name -> keyquorum.v1.Finality
-	16, // 14: keyquorum.v1.Finality.took:type_name -> google.protobuf.Duration
-	18, // 15: keyquorum.v1.Session.started_at:type_name -> google.protobuf.Timestamp
-	18, // 16: keyquorum.v1.Session.renewed_at:type_name -> google.protobuf.Timestamp
-	18, // 17: keyquorum.v1.Session.expires_at:type_name -> google.protobuf.Timestamp
-	18, // 18: keyquorum.v1.Session.refresh_expires_at:type_name -> google.protobuf.Timestamp
-	12, // 19: keyquorum.v1.SessionsResponse.sessions:type_name -> keyquorum.v1.Session
-	6,  // 20: keyquorum.v1.VerifyBatchResponse.Result.verdict:type_name -> keyquorum.v1.VerifyResponse
-	2,  // 21: keyquorum.v1.TokenService.Issue:input_type -> keyquorum.v1.IssueRequest
-	4,  // 22: keyquorum.v1.TokenService.Verify:input_type -> keyquorum.v1.VerifyRequest
-	7,  // 23: keyquorum.v1.TokenService.VerifyBatch:input_type -> keyquorum.v1.VerifyBatchRequest
-	9,  // 24: keyquorum.v1.TokenService.Revoke:input_type -> keyquorum.v1.RevokeRequest
-	13, // 25: keyquorum.v1.TokenService.Sessions:input_type -> keyquorum.v1.SessionsRequest
-	3,  // 26: keyquorum.v1.TokenService.Issue:output_type -> keyquorum.v1.IssueResponse
-	6,  // 27: keyquorum.v1.TokenService.Verify:output_type -> keyquorum.v1.VerifyResponse
-	8,  // 28: keyquorum.v1.TokenService.VerifyBatch:output_type -> keyquorum.v1.VerifyBatchResponse
-	10, // 29: keyquorum.v1.TokenService.Revoke:output_type -> keyquorum.v1.RevokeResponse
-	14, // 30: keyquorum.v1.TokenService.Sessions:output_type -> keyquorum.v1.SessionsResponse
-	26, // [26:31] is the sub-list for method output_type
-	21, // [21:26] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	18, // 7: keyquorum.v1.VerifyResponse.claims:type_name -> google.protobuf.Struct
+	19, // 8: keyquorum.v1.VerifyResponse.issued_at:type_name -> google.protobuf.Timestamp
+	19, // 9: keyquorum.v1.VerifyResponse.expires_at:type_name -> google.protobuf.Timestamp
+	6,  // 10: keyquorum.v1.VerifyResponse.kept:type_name -> keyquorum.v1.Kept
+	19, // 11: keyquorum.v1.VerifyResponse.logged_in_at:type_name -> google.protobuf.Timestamp
+	0,  // 12: keyquorum.v1.VerifyBatchRequest.consistency:type_name -> keyquorum.v1.VerifyRequest.Consistency
+	16, // 13: keyquorum.v1.VerifyBatchResponse.results:type_name -> keyquorum.v1.VerifyBatchResponse.Result
+	12, // 14: keyquorum.v1.RevokeResponse.finality:type_name -> keyquorum.v1.Finality
+	17, // 15: keyquorum.v1.Finality.took:type_name -> google.protobuf.Duration
+	19, // 16: keyquorum.v1.Session.started_at:type_name -> google.protobuf.Timestamp
+	19, // 17: keyquorum.v1.Session.renewed_at:type_name -> google.protobuf.Timestamp
+	19, // 18: keyquorum.v1.Session.expires_at:type_name -> google.protobuf.Timestamp
+	19, // 19: keyquorum.v1.Session.refresh_expires_at:type_name -> google.protobuf.Timestamp
+	2,  // 20: keyquorum.v1.Session.binding:type_name -> keyquorum.v1.Session.Binding
+	13, // 21: keyquorum.v1.SessionsResponse.sessions:type_name -> keyquorum.v1.Session
+	7,  // 22: keyquorum.v1.VerifyBatchResponse.Result.verdict:type_name -> keyquorum.v1.VerifyResponse
+	3,  // 23: keyquorum.v1.TokenService.Issue:input_type -> keyquorum.v1.IssueRequest
+	5,  // 24: keyquorum.v1.TokenService.Verify:input_type -> keyquorum.v1.VerifyRequest
+	8,  // 25: keyquorum.v1.TokenService.VerifyBatch:input_type -> keyquorum.v1.VerifyBatchRequest
+	10, // 26: keyquorum.v1.TokenService.Revoke:input_type -> keyquorum.v1.RevokeRequest
+	14, // 27: keyquorum.v1.TokenService.Sessions:input_type -> keyquorum.v1.SessionsRequest
+	4,  // 28: keyquorum.v1.TokenService.Issue:output_type -> keyquorum.v1.IssueResponse
+	7,  // 29: keyquorum.v1.TokenService.Verify:output_type -> keyquorum.v1.VerifyResponse
+	9,  // 30: keyquorum.v1.TokenService.VerifyBatch:output_type -> keyquorum.v1.VerifyBatchResponse
+	11, // 31: keyquorum.v1.TokenService.Revoke:output_type -> keyquorum.v1.RevokeResponse
+	15, // 32: keyquorum.v1.TokenService.Sessions:output_type -> keyquorum.v1.SessionsResponse
+	28, // [28:33] is the sub-list for method output_type
+	23, // [23:28] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_keyquorum_v1_token_proto_init() }
@@ -1476,7 +1571,7 @@ func file_keyquorum_v1_token_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keyquorum_v1_token_proto_rawDesc), len(file_keyquorum_v1_token_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -54,6 +54,7 @@ type LoginServiceClient interface {
 	Login(context.Context, *v1.LoginRequest) (*v1.LoginResponse, error)
 	// Refresh exchanges a refresh token for an access token. It is safe to retry. It fails with ABORTED if the user has
 	// to log in again: the token is malformed or forged, its session has ended, or it was reused. Reuse ends the session.
+	// For a session that is bound to a device, it fails with ABORTED and the detail ProofRequired, and ends nothing.
 	Refresh(context.Context, *v1.RefreshRequest) (*v1.RefreshResponse, error)
 	// RevokeOthers ends all sessions of a user but one, and waits as Revoke does.
 	RevokeOthers(context.Context, *v1.RevokeOthersRequest) (*v1.RevokeOthersResponse, error)
@@ -170,6 +171,7 @@ type LoginServiceHandler interface {
 	Login(context.Context, *v1.LoginRequest) (*v1.LoginResponse, error)
 	// Refresh exchanges a refresh token for an access token. It is safe to retry. It fails with ABORTED if the user has
 	// to log in again: the token is malformed or forged, its session has ended, or it was reused. Reuse ends the session.
+	// For a session that is bound to a device, it fails with ABORTED and the detail ProofRequired, and ends nothing.
 	Refresh(context.Context, *v1.RefreshRequest) (*v1.RefreshResponse, error)
 	// RevokeOthers ends all sessions of a user but one, and waits as Revoke does.
 	RevokeOthers(context.Context, *v1.RevokeOthersRequest) (*v1.RevokeOthersResponse, error)
