@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"unsafe"
 )
 
 const (
@@ -30,21 +31,26 @@ const (
 type Verdict struct {
 	User, Session       string
 	IssuedAt, ExpiresAt time.Time
+	LoggedInAt          time.Time // zero if unknown
+	Bound               bool
 }
 
 // entry is a stored verdict. Its 80 bytes are a size class of the allocator.
 type entry struct {
 	// Readers use these fields. Only used changes.
 	digest          digest // of the token and the audience; of the audience alone if text has the token
-	text            string // the user, the session, and perhaps the token
+	first           *byte  // of text; a string would take 8 bytes for its length
 	hash            uint32 // of the token; it only says where to look
 	issued, expires uint32 // Unix time
 	until           uint32 // Unix time
+	loggedIn        uint32 // Unix time; 0 if unknown
 	used            atomic.Uint32
 	untilMilli      uint16
 	// The user and the session end at these offsets of text.
 	userEnd, sessionEnd uint16
+	tokenLength         uint16 // 0 unless text has the token
 	era                 uint16
+	bound               bool
 
 	// Table.mu guards the others.
 	key        uint32 // a hash of the key's id
@@ -52,23 +58,35 @@ type entry struct {
 }
 
 func (e *entry) weight() int   { return 1 + int(e.sessionEnd)/longNames }
-func (e *entry) isWhole() bool { return len(e.text) > int(e.sessionEnd) }
+func (e *entry) isWhole() bool { return e.tokenLength > 0 }
+
+// text returns the user, the session, and perhaps the token.
+func (e *entry) text() string {
+	return unsafe.String(e.first, int(e.sessionEnd)+int(e.tokenLength)) //nolint:gosec // see setText
+}
+
+// setText sets the text, which begins with the names whose ends e has.
+func (e *entry) setText(text string) {
+	e.first, e.tokenLength = unsafe.StringData(text), uint16(len(text)-int(e.sessionEnd)) //nolint:gosec // it is only read
+}
 
 func (e *entry) holdsAt(now time.Time) bool {
 	return now.UnixMilli() < int64(e.until)*1000+int64(e.untilMilli)
 }
 
-// verdict is too large to be inlined, so Get does not use it.
-func (e *entry) verdict() Verdict {
-	return Verdict{
-		e.text[:e.userEnd], e.text[e.userEnd:e.sessionEnd],
-		time.Unix(int64(e.issued), 0).UTC(), time.Unix(int64(e.expires), 0).UTC(),
+// read sets v to the verdict.
+func (e *entry) read(v *Verdict) {
+	text := e.text()
+	v.User, v.Session = text[:e.userEnd], text[e.userEnd:e.sessionEnd]
+	v.IssuedAt, v.ExpiresAt = time.Unix(int64(e.issued), 0).UTC(), time.Unix(int64(e.expires), 0).UTC()
+	if v.LoggedInAt, v.Bound = (time.Time{}), e.bound; e.loggedIn != 0 {
+		v.LoggedInAt = time.Unix(int64(e.loggedIn), 0).UTC()
 	}
 }
 
 func (e *entry) isOf(token string, a Audience, d digest) bool {
 	if e.isWhole() {
-		return e.digest.equal(a.mask) && e.text[e.sessionEnd:] == token
+		return e.digest.equal(a.mask) && e.text()[e.sessionEnd:] == token
 	}
 	return e.digest.equal(d.of(a))
 }
@@ -134,8 +152,7 @@ func (t *Table) Get(token string, audience Audience, now time.Time, v *Verdict) 
 		e.used.Store(clock)
 	}
 	t.hits.add()
-	v.User, v.Session = e.text[:e.userEnd], e.text[e.userEnd:e.sessionEnd]
-	v.IssuedAt, v.ExpiresAt = time.Unix(int64(e.issued), 0).UTC(), time.Unix(int64(e.expires), 0).UTC()
+	e.read(v)
 	return true
 }
 
@@ -156,7 +173,7 @@ func (t *Table) Peek(token string, audience Audience, now time.Time, v *Verdict)
 	if e == nil || !e.holdsAt(now) {
 		return Missing
 	}
-	if *v = e.verdict(); uint32(e.era) != t.sharedEra.Load() {
+	if e.read(v); uint32(e.era) != t.sharedEra.Load() {
 		return Earlier
 	}
 	return Current
@@ -203,19 +220,30 @@ func (t *Table) newEntry(token string, v *Verdict, until time.Time) *entry {
 	issued, issuedFits := seconds(v.IssuedAt)
 	expires, expiresFits := seconds(v.ExpiresAt)
 	last, lastFits := seconds(until.Truncate(time.Second))
+	loggedIn, loggedInFits := optionalSeconds(v.LoggedInAt)
 	names := len(v.User) + len(v.Session)
-	if t.capacity == 0 || !issuedFits || !expiresFits || !lastFits || names > math.MaxUint16 {
+	if t.capacity == 0 || !issuedFits || !expiresFits || !lastFits || !loggedInFits || names > math.MaxUint16 {
 		return nil
 	}
 	return &entry{
 		hash: t.hash(token), userEnd: uint16(len(v.User)), sessionEnd: uint16(names),
 		issued: issued, expires: expires, until: last, untilMilli: uint16(until.Nanosecond() / 1e6),
+		loggedIn: loggedIn, bound: v.Bound,
 	}
 }
 
 func seconds(t time.Time) (unix uint32, exact bool) {
 	unix = uint32(t.Unix())
 	return unix, t.Equal(time.Unix(int64(unix), 0))
+}
+
+// optionalSeconds is seconds with 0 for the zero time.
+func optionalSeconds(t time.Time) (unix uint32, exact bool) {
+	if t.IsZero() {
+		return 0, true
+	}
+	unix, exact = seconds(t)
+	return unix, exact && unix != 0
 }
 
 // Drop drops the verdicts on the tokens of a key, and returns their number. Its cost is independent of other keys.
@@ -259,7 +287,7 @@ func (t *Table) DropIf(match func(*Verdict) bool) {
 	defer t.mu.Unlock()
 	var v Verdict
 	for i := range t.byToken {
-		for _, e := range t.byToken[i].matching(func(e *entry) bool { v = e.verdict(); return match(&v) }) {
+		for _, e := range t.byToken[i].matching(func(e *entry) bool { e.read(&v); return match(&v) }) {
 			t.remove(e)
 		}
 	}
@@ -310,9 +338,10 @@ func (t *Table) insert(e *entry, token string, audience Audience, v *Verdict, d 
 	}
 	if t.whole < t.wholeCapacity && len(token) <= longToken {
 		e.digest = audience.mask
-		e.text = strings.Join([]string{v.User, v.Session, token}, "") // unlike +, it always copies
+		e.setText(strings.Join([]string{v.User, v.Session, token}, "")) // unlike +, it always copies
 	} else {
-		e.digest, e.text = d.of(audience), v.User+v.Session
+		e.digest = d.of(audience)
+		e.setText(v.User + v.Session)
 		t.digests.Store(true)
 	}
 	t.add(e)

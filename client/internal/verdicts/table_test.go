@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -59,7 +60,10 @@ func TestATableAgreesWithAMap(t *testing.T) {
 			switch n := r.IntN(1000); {
 			case n < 500:
 				s := stored{*verdictOf(fmt.Sprint(step)), key, now.Add(time.Duration(1+r.IntN(3)) * time.Second / 2), caller}
-				s.Session = strings.Repeat("s", r.IntN(3)*100)
+				s.Session, s.Bound = strings.Repeat("s", r.IntN(3)*100), r.IntN(2) == 0
+				if r.IntN(2) == 0 {
+					s.LoggedInAt = now.Add(-time.Duration(step) * time.Hour)
+				}
 				table.Put(token, Audience{}, &s.Verdict, key, s.until, caller)
 				if want[token] = s; want.weight() > capacity {
 					maps.DeleteFunc(want, func(token string, _ stored) bool { return !table.has(token) })
@@ -67,7 +71,7 @@ func TestATableAgreesWithAMap(t *testing.T) {
 				agree = table.has(token) && want.weight() <= capacity
 			case n < 900:
 				at, s := now.Add(time.Duration(r.IntN(3))*time.Second/2), want[token]
-				var got Verdict
+				got := Verdict{LoggedInAt: later, Bound: true}
 				found := table.Get(token, Audience{}, at, &got)
 				agree = found == at.Before(s.until) && (!found || got == s.Verdict)
 			case n < 970:
@@ -156,6 +160,20 @@ func TestTimesThatDoNotFitAreNotStored(t *testing.T) {
 		if table.Put("token", Audience{}, &Verdict{IssuedAt: now, ExpiresAt: at}, "key", later, Caller{}); table.has("token") {
 			t.Errorf("%v is stored", at)
 		}
+	}
+	for _, at := range []time.Time{time.Unix(0, 0), now.Add(1), now.AddDate(200, 0, 0)} {
+		v := &Verdict{IssuedAt: now, ExpiresAt: later, LoggedInAt: at}
+		if table.Put("token", Audience{}, v, "key", later, Caller{}); table.has("token") {
+			t.Errorf("a login at %v is stored", at)
+		}
+	}
+}
+
+// The documented size of the cache depends on it.
+func TestAnEntryFitsItsSizeClass(t *testing.T) {
+	t.Parallel()
+	if size := reflect.TypeFor[entry]().Size(); size > 80 {
+		t.Errorf("an entry has %d bytes", size)
 	}
 }
 
