@@ -46,7 +46,7 @@ func HTTPStatus(err error) int {
 	switch {
 	case err == nil:
 		return http.StatusOK
-	case errors.Is(err, ErrInvalidToken), errors.Is(err, errNoToken):
+	case errors.Is(err, ErrInvalidToken), errors.Is(err, errNoToken), errors.Is(err, ErrLoginNotRecent), errors.Is(err, ErrNotBound):
 		return http.StatusUnauthorized
 	case errors.Is(err, ErrUnavailable):
 		return http.StatusServiceUnavailable

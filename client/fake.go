@@ -13,7 +13,8 @@ import (
 
 // FakeUser returns a user for unit tests of handlers, without a cluster: pass it to NewContext. The arguments are those
 // of Issue. Claims and AllClaims work, with the registered claims sub, sid, iat, nbf and exp. The user has no token and
-// no session in any cluster, so Renew and Logout refuse it. To test a handler in grace, set InGrace in the result.
+// no session in any cluster, so Renew and Logout refuse it. With WithRefresh, the user has just logged in. To test
+// other cases, set LoggedInAt, Bound or InGrace in the result.
 func FakeUser(user string, claims any, options ...IssueOption) (*Verified, error) {
 	req, _, err := newIssueRequest("", claims, options, nil)
 	if err != nil {
@@ -36,5 +37,9 @@ func FakeUser(user string, claims any, options ...IssueOption) (*Verified, error
 		return nil, err
 	}
 	token := secret.NewRef("." + base64.RawURLEncoding.EncodeToString(text) + ".")
-	return &Verified{User: user, Session: req.GetSession(), IssuedAt: now, ExpiresAt: expires, token: token}, nil
+	v := &Verified{User: user, Session: req.GetSession(), IssuedAt: now, ExpiresAt: expires, token: token}
+	if login := asLogin(req); login != nil {
+		v.LoggedInAt, v.Bound = now, login.GetDpopJkt() != ""
+	}
+	return v, nil
 }

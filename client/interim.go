@@ -50,6 +50,7 @@ func (c *Client) coverIssued(table *verdicts.Table, res issued) {
 		v := verdicts.Verdict{
 			User: named.User, Session: named.Session, IssuedAt: res.GetIssuedAt().AsTime(), ExpiresAt: res.GetExpiresAt().AsTime(),
 		}
+		v.LoggedInAt, v.Bound = loginOf(res)
 		c.memory.grace.keepInterim(table, token, c.audience, &v, keyIDOf(token))
 	}
 	c.cacheSoon(res.GetToken())

@@ -92,7 +92,7 @@ func (c *Client) LoginBrowser(
 	c.SetCookies(w, t)
 	return &Verified{
 		User: user, Session: t.Session, IssuedAt: t.ExpiresAt.Add(-t.life), ExpiresAt: t.ExpiresAt,
-		token: secret.NewRef(t.Reveal()),
+		LoggedInAt: t.loggedInAt, Bound: t.bound, token: secret.NewRef(t.Reveal()),
 	}, nil
 }
 

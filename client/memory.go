@@ -9,7 +9,6 @@ import (
 
 	"github.com/keyquorum/keyquorum/client/internal/verdicts"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
-	"github.com/keyquorum/keyquorum/internal/secret"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -92,8 +91,7 @@ func (m *memory) lookup(token string, audience verdicts.Audience, v *Verified) b
 	if !m.cache.Get(token, audience, l.time.Add(passed+passed/9), &k) { // the local clock may run 10% slow
 		return false
 	}
-	v.User, v.Session, v.IssuedAt, v.ExpiresAt = k.User, k.Session, k.IssuedAt, k.ExpiresAt
-	v.token = secret.NewRef(token)
+	v.setCached(token, &k)
 	return true
 }
 
@@ -116,6 +114,16 @@ func (m *memory) leasedTime() (time.Time, bool) {
 	}
 	passed := since(l.asked, time.Now())
 	return l.time.Add(passed + passed/9), passed < l.length
+}
+
+// now estimates the cluster's time from the last response, even if its lease is over. It can be ahead by as long
+// as the node held that request. Without a response, it is the local time.
+func (m *memory) now() time.Time {
+	now := time.Now()
+	if l := m.lease.Load(); l != nil {
+		return l.time.Add(since(l.asked, now))
+	}
+	return now
 }
 
 // holder returns the client's id while it has a lease, and nil otherwise.

@@ -11,7 +11,6 @@ import (
 	"github.com/keyquorum/keyquorum/client/internal/verdicts"
 	"github.com/keyquorum/keyquorum/internal/pace"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
-	"github.com/keyquorum/keyquorum/internal/secret"
 )
 
 const (
@@ -132,7 +131,7 @@ func (g *grace) lookup(token string, audience verdicts.Audience, v *Verified) bo
 	if !g.bars.admit(token, &k, func() bool { return g.find(token, audience, b.clusterTime(), &k) }) {
 		return false
 	}
-	*v = Verified{User: k.User, Session: k.Session, IssuedAt: k.IssuedAt, ExpiresAt: k.ExpiresAt, token: secret.NewRef(token)}
+	v.setCached(token, &k)
 	return true
 }
 

@@ -119,5 +119,6 @@ func newRefreshable(res refreshable) *Token {
 	t := newToken(res, res.GetSession())
 	t.refreshable, t.refresh = true, secret.NewText(res.GetRefreshToken())
 	t.sessionLife = res.GetSessionExpiresAt().AsTime().Sub(res.GetIssuedAt().AsTime())
+	t.loggedInAt, t.bound = loginOf(res)
 	return t
 }

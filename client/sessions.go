@@ -15,12 +15,15 @@ type Session struct {
 	// ID is the id that was passed to InSession; empty for the unnamed session.
 	ID string
 	// StartedAt is when the session began, RenewedAt when its newest token was issued, and ExpiresAt when its last token expires.
-	// ExpiresAt is zero for a dormant session, which has only its refresh token.
+	// ExpiresAt is zero for a dormant session, which has only its refresh token. Verified.LoggedInAt, if known, is
+	// StartedAt in whole seconds.
 	StartedAt, RenewedAt, ExpiresAt time.Time
 	// Label is the text that was passed to WithLabel.
 	Label string `json:",omitempty"`
 	// RefreshExpiresAt is when the session ends unless it is refreshed; zero if it has no refresh token.
 	RefreshExpiresAt time.Time `json:",omitzero"`
+	// Bound means that the session refreshes only with a signature by its device's key.
+	Bound bool `json:",omitempty"`
 }
 
 // Sessions returns the sessions of a user that have valid access or refresh tokens, at most 1000, ordered by ID.
@@ -35,7 +38,7 @@ func (c *Client) Sessions(ctx context.Context, user string) ([]Session, error) {
 		all[i] = Session{
 			ID: s.GetSession(), Label: s.GetLabel(), StartedAt: timeOf(s.GetStartedAt()),
 			RenewedAt: timeOf(s.GetRenewedAt()), ExpiresAt: timeOf(s.GetExpiresAt()),
-			RefreshExpiresAt: timeOf(s.GetRefreshExpiresAt()),
+			RefreshExpiresAt: timeOf(s.GetRefreshExpiresAt()), Bound: s.GetBinding() == v1.Session_BOUND,
 		}
 	}
 	return all, nil

@@ -26,6 +26,9 @@ type Token struct {
 	life, sessionLife time.Duration
 	// refreshable means that the session has refresh tokens, even if refresh is empty.
 	refreshable bool
+	// loggedInAt and bound are as in Verified.
+	loggedInAt time.Time
+	bound      bool
 }
 
 // issued is a response with an access token.

@@ -26,6 +26,12 @@ type Verified struct {
 	Session string
 	// IssuedAt and ExpiresAt are those of the token.
 	IssuedAt, ExpiresAt time.Time
+	// LoggedInAt is when the session began, in whole seconds. Neither a refresh nor SetClaims changes it. It is zero for
+	// a session that cannot refresh or was adopted, and if a node of release 0.1.0 has verified the token.
+	LoggedInAt time.Time `json:",omitzero"`
+	// Bound means that the session refreshes only with a signature by its device's key. A browser's first token can
+	// lack it, as the browser binds the session after the login.
+	Bound bool `json:",omitempty"`
 	// InGrace means that the middleware accepted the token during an outage, without a lease: see Config.Grace. It was
 	// valid before the outage, but its session may have ended since. Verify never sets it.
 	InGrace bool
@@ -50,7 +56,15 @@ func (v *Verified) header() string {
 }
 
 func (v *Verified) verdict() verdicts.Verdict {
-	return verdicts.Verdict{User: v.User, Session: v.Session, IssuedAt: v.IssuedAt, ExpiresAt: v.ExpiresAt}
+	return verdicts.Verdict{
+		User: v.User, Session: v.Session, IssuedAt: v.IssuedAt, ExpiresAt: v.ExpiresAt, LoggedInAt: v.LoggedInAt, Bound: v.Bound,
+	}
+}
+
+// setCached makes v, which is not in grace, the user of a token with a cached verdict.
+func (v *Verified) setCached(token string, k *verdicts.Verdict) {
+	v.User, v.Session, v.IssuedAt, v.ExpiresAt = k.User, k.Session, k.IssuedAt, k.ExpiresAt
+	v.LoggedInAt, v.Bound, v.token = k.LoggedInAt, k.Bound, secret.NewRef(token)
 }
 
 func (v *Verified) payload() string { return payloadOf(v.token.Reveal()) }
@@ -148,12 +162,24 @@ type description interface {
 	GetExpiresAt() *timestamppb.Timestamp
 }
 
+// loginOf returns what a response says about the login of its session. Those of Issue and Adopt say nothing.
+func loginOf(res any) (at time.Time, bound bool) {
+	if res, ok := res.(interface {
+		GetLoggedInAt() *timestamppb.Timestamp
+		GetBound() bool
+	}); ok {
+		return timeOf(res.GetLoggedInAt()), res.GetBound()
+	}
+	return time.Time{}, false
+}
+
 // set makes v the user of a valid token.
 func (v *Verified) set(token, user string, res description) error {
 	*v = Verified{
 		User: user, Session: res.GetSession(), token: secret.NewRef(token),
 		IssuedAt: res.GetIssuedAt().AsTime(), ExpiresAt: res.GetExpiresAt().AsTime(),
 	}
+	v.LoggedInAt, v.Bound = loginOf(res)
 	if !v.matchesToken() || res.GetKeyId() == "" {
 		cause := errors.New("the response describes another token: check whether a proxy mixes up responses")
 		return &Error{kind: ErrUnavailable, cause: cause}
