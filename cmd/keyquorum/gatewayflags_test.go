@@ -25,6 +25,7 @@ func gatewayFiles(t *testing.T) func(line string) []string {
 		"b":      "rules: [{path: /orgs/:id, methods: POST, claims: {role: [admin, owner]}}]",
 		"c":      "rules: [{path: /admin, grace: never}, {path: /graphql, grace: all}]",
 		"d":      "rules: [{path: /, headers: {X-Auth-Grace: days}}]",
+		"recent": "rules: [{path: /, recent: 1h}, {path: /keys, recent: 5 min, bound: true}]",
 		"secret": "\ufeffsixteen-characters\r\n",
 	} {
 		if err := os.WriteFile(dir+name, []byte(text), 0o600); err != nil {
@@ -54,6 +55,9 @@ func TestGatewaySettingsAreExplainedOffline(t *testing.T) {
 		{"rules --rules @a /loans", 2, "https://HOST/loans"},
 		{"rules --rules @c /admin/x", 0, "\ngrace: never"},
 		{"rules --rules @c", 0, "/graphql\n  grace: all"},
+		{"rules --rules @recent /keys", 0, "\nrecent: 5m\nbound: true\n"},
+		{"rules --rules @recent", 0, "/keys\n  recent: 5m\n  bound: true\n"},
+		{"rules --rules @recent /a --json", 0, `"recentSeconds"`},
 		{"gateway --listen 127.0.0.1:0 --rules @c", 2, "grace: all needs --url-from"},
 		{"gateway --listen 127.0.0.1:0 --rules @d --grace 5m", 2, "sets X-Auth-Grace itself"},
 		{"gateway --listen 127.0.0.1:0 --grace 5m --max-cached 0", 2, "--grace: needs the cache"},

@@ -31,7 +31,7 @@ func (g *Gateway) serveAuth(w http.ResponseWriter, r *http.Request, page string)
 		return
 	}
 	if d.Access == rules.Public {
-		g.admit(w, r, set, &d)
+		g.admit(w, r, nil, set, &d)
 		return
 	}
 	kq, err := g.clients.get(d.Realm)
@@ -40,7 +40,7 @@ func (g *Gateway) serveAuth(w http.ResponseWriter, r *http.Request, page string)
 		return
 	}
 	kq = g.cfg.guardOf(kq, g.cfg.mayHaveGrace(r, d.Grace))
-	admit := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { g.admit(w, r, set, &d) })
+	admit := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { g.admit(w, r, kq, set, &d) })
 	w = &authWriter{w, &d, g.metrics}
 	if d.Access == rules.Optional {
 		kq.Optional(admit).ServeHTTP(w, r)
@@ -77,8 +77,8 @@ func (g *Gateway) decide(set *rules.Set, r *http.Request, page string) (d rules.
 	return d, err
 }
 
-// admit responds for a guest or a verified user.
-func (g *Gateway) admit(w http.ResponseWriter, r *http.Request, set *rules.Set, d *rules.Decision) {
+// admit responds for a guest or a user whom kq has verified.
+func (g *Gateway) admit(w http.ResponseWriter, r *http.Request, kq *client.Client, set *rules.Set, d *rules.Decision) {
 	v := client.FromContext(r.Context())
 	identity, err := identify(v, d)
 	if denial, ok := errors.AsType[*rules.Denial](err); ok {
@@ -89,7 +89,7 @@ func (g *Gateway) admit(w http.ResponseWriter, r *http.Request, set *rules.Set, 
 		g.reject(w, errors.New("the token's claims cannot be read"))
 	} else if name := forged(set.Headers, r.Header, identity); name != "" {
 		g.reject(w, forgery(name))
-	} else {
+	} else if d.Demand == (rules.Demand{}) || kq.Meets(w, r, client.Demand{MaxAge: d.Recent.Duration(), Bound: d.Bound}) {
 		maps.Copy(w.Header(), identity)
 		w.WriteHeader(http.StatusOK)
 	}

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
@@ -35,7 +36,7 @@ type authWriter struct {
 }
 
 func (w *authWriter) WriteHeader(status int) {
-	if status != http.StatusUnauthorized { // which only deletes the access cookie
+	if status != http.StatusUnauthorized || hasRefreshed(w.Header()) { // another 401 only deletes the access cookie
 		w.arrangeCookies(status == http.StatusOK)
 	}
 	w.ResponseWriter.WriteHeader(status)
@@ -61,6 +62,14 @@ func (w *authWriter) arrangeCookies(admitted bool) {
 			header.Set(refreshCookieHeader, line)
 		}
 	}
+}
+
+// hasRefreshed reports whether a response sets a cookie to a value.
+func hasRefreshed(header http.Header) bool {
+	return slices.ContainsFunc(header["Set-Cookie"], func(line string) bool {
+		cookie, err := http.ParseSetCookie(line)
+		return err == nil && cookie.Value != ""
+	})
 }
 
 // dropRefreshCookies removes all refresh tokens from a request's cookies.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
 )
@@ -98,6 +100,7 @@ func (e explanation) print(out *cli.Printer) {
 	printIfSet(out, "audience", e.Audience)
 	printIfSet(out, "cookie", e.Cookie)
 	printIfSet(out, "grace", string(e.Grace))
+	printDemand(out, "", e.Demand)
 	if len(e.Readings) > 1 {
 		printIfSet(out, "also read as", strings.Join(e.Readings[1:], "  "))
 	}
@@ -119,9 +122,19 @@ func printRules(out *cli.Printer, list []*rules.Rule) {
 		printIfSet(out, "  cookie", r.Cookie)
 		printIfSet(out, "  grace", string(r.Grace))
 		printIfSet(out, "  claims", r.Claims.String())
+		printDemand(out, "  ", r.Demand)
 		for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
 			printIfSet(out, "  header "+name, r.Headers[name])
 		}
+	}
+}
+
+func printDemand(out *cli.Printer, indent string, d rules.Demand) {
+	if d.Recent > 0 {
+		out.Printf("%srecent: %s\n", indent, cli.FormatDuration(durationpb.New(d.Recent.Duration())))
+	}
+	if d.Bound {
+		out.Printf("%sbound: true\n", indent)
 	}
 }
 

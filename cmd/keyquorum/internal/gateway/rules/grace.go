@@ -39,13 +39,3 @@ func graceOf(climbs bool, possible, certain []*Rule) (grace Grace) {
 	}
 	return grace
 }
-
-// warnIfGraceIsOverruled warns if another rule allows less grace for all of a rule's requests.
-func (p *parser) warnIfGraceIsOverruled(r *Rule, others []*Rule) {
-	slices.SortFunc(others, func(a, b *Rule) int { return a.number - b.number })
-	for _, o := range others {
-		if o.Grace != "" && o.Grace.isStricterThan(r.Grace) && len(o.Methods) == 0 && o.pattern.contains(&r.pattern) {
-			p.warn(r.Name, "grace: "+string(r.Grace)+" has no effect, because "+o.Name+" has a stricter value for the same pages")
-		}
-	}
-}

@@ -12,6 +12,7 @@ type Decision struct {
 	Access Access `json:"access"`
 	Realm
 	Grace Grace `json:"grace,omitempty"`
+	Demand
 	// Rules are those that apply. If several set a header, the first wins.
 	Rules []*Rule `json:"rules,omitempty"`
 }
@@ -61,6 +62,7 @@ func (d *Decision) add(access Access, rules []*Rule) {
 	for _, r := range rules {
 		if !slices.Contains(d.Rules, r) {
 			d.Rules = append(d.Rules, r)
+			d.Demand = d.and(r.Demand)
 		}
 	}
 }

@@ -135,6 +135,13 @@ func (p *parser) text(at string, n *yaml.Node) string {
 	return ""
 }
 
+func (p *parser) boolean(at string, n *yaml.Node) (value bool) {
+	if n.Decode(&value) != nil {
+		p.fault(at, "must be true or false, without quotes")
+	}
+	return value
+}
+
 func (p *parser) rule(r *Rule, n *yaml.Node) {
 	r.number = len(p.rules)
 	p.rules = append(p.rules, r)
@@ -145,11 +152,15 @@ func (p *parser) rule(r *Rule, n *yaml.Node) {
 	case r.Exact && r.Path == "":
 		p.fault(r.Name, "exact: needs a path")
 	case !r.Access.IsOpen():
-		if len(r.Claims) > 0 || r.Realm == (Realm{}) && len(r.Headers) == 0 && r.Grace == "" {
+		if len(r.Claims) > 0 || r.Demand != (Demand{}) || r.Realm == (Realm{}) && len(r.Headers) == 0 && r.Grace == "" {
 			r.Access = Required
 		}
 	case len(r.Claims) > 0:
 		p.fault(r.Name, "claims: guests have none: remove them, or access: %s", r.Access)
+	case r.Recent > 0:
+		p.fault(r.Name, "recent: guests have not logged in: remove it, or access: %s", r.Access)
+	case r.Bound:
+		p.fault(r.Name, "bound: guests have no session: remove it, or access: %s", r.Access)
 	case r.Access == Public && len(r.Headers) > 0:
 		p.fault(r.Name, "headers: they would always be empty, because public pages do not check the token: use access: optional")
 	case r.Host == "" && r.Path == "":
@@ -185,9 +196,7 @@ func (p *parser) field(r *Rule, key string, n *yaml.Node) {
 	case "path":
 		p.path(at, r, p.text(at, n))
 	case "exact":
-		if n.Decode(&r.Exact) != nil {
-			p.fault(at, "must be true or false, without quotes")
-		}
+		r.Exact = p.boolean(at, n)
 	case "methods":
 		r.Methods = p.methods(at, n)
 	case "access":
@@ -203,12 +212,18 @@ func (p *parser) field(r *Rule, key string, n *yaml.Node) {
 		}
 	case "claims":
 		r.Claims = p.conditions(at, n)
+	case "recent":
+		r.Recent = p.age(at, n)
+	case "bound":
+		if r.Bound = p.boolean(at, n); !r.Bound {
+			p.warn(at, "false has no effect, and does not exempt a page from another rule's bound: true")
+		}
 	case "headers":
 		r.Headers = p.headers(at, n)
 	case "grace":
 		r.Grace = p.grace(at, n)
 	default:
-		p.fault(r.Name, "%q is none of host, path, exact, methods, access, claims, headers, audience, cookie, grace", key)
+		p.fault(r.Name, "%q is none of host, path, exact, methods, access, claims, recent, bound, headers, audience, cookie, grace", key)
 	}
 }
 

@@ -57,6 +57,7 @@ type Rule struct {
 	Access Access `json:"access,omitempty"`
 	Realm
 	Claims Conditions `json:"claims,omitempty"`
+	Demand
 	// Headers maps canonical header names to claims.
 	Headers map[string]string `json:"headers,omitempty"`
 	Grace   Grace             `json:"grace,omitempty"`
@@ -118,11 +119,8 @@ func Parse(files ...File) (*Set, error) {
 		if r.Audience != "" {
 			audiences[r.Audience] = true
 		}
-		if r.Access.IsOpen() {
+		if r.Access.IsOpen() || r.Grace != "" && r.Grace != GraceNever || r.Recent > 0 {
 			p.warnIfOverruled(r, all.candidates(r.Host, r.Path))
-		}
-		if r.Grace != "" && r.Grace != GraceNever {
-			p.warnIfGraceIsOverruled(r, all.candidates(r.Host, r.Path))
 		}
 	}
 	slices.SortFunc(p.rules, comparePrecedence)
@@ -131,11 +129,21 @@ func Parse(files ...File) (*Set, error) {
 	}, nil
 }
 
+// warnIfOverruled warns if another rule is stricter than r for all of its requests.
 func (p *parser) warnIfOverruled(r *Rule, others []*Rule) {
 	slices.SortFunc(others, func(a, b *Rule) int { return a.number - b.number })
 	for _, o := range others {
-		if r.yieldsTo(o) && len(o.Methods) == 0 && o.pattern.contains(&r.pattern) {
+		if len(o.Methods) > 0 || !o.pattern.contains(&r.pattern) {
+			continue
+		}
+		if r.Access.IsOpen() && r.yieldsTo(o) {
 			p.warn(r.Name, "opens nothing, because "+o.Name+" restricts the same pages")
+		}
+		if r.Grace != "" && o.Grace != "" && o.Grace.isStricterThan(r.Grace) {
+			p.warn(r.Name, "grace: "+string(r.Grace)+" has no effect, because "+o.Name+" has a stricter value for the same pages")
+		}
+		if o.Recent > 0 && o.Recent < r.Recent {
+			p.warn(r.Name, "recent: has no effect, because "+o.Name+" has a shorter time for the same pages")
 		}
 	}
 }
