@@ -108,6 +108,41 @@ func TestSnippetThatRedirects(t *testing.T) {
 	}
 }
 
+func TestSnippetsThatDemandARecentLogin(t *testing.T) {
+	var cfg client.Config
+	cfg.Refuse = func(w http.ResponseWriter, r *http.Request, status int, err error) {
+		switch {
+		case errors.Is(err, client.ErrNotBound):
+			http.Error(w, "this page needs a session that is bound to your device", http.StatusForbidden)
+		case errors.Is(err, client.ErrLoginNotRecent):
+			http.Redirect(w, r, "/login?again", http.StatusSeeOther)
+		case status == http.StatusUnauthorized:
+			http.Redirect(w, r, "/login", http.StatusSeeOther)
+		default:
+			http.Error(w, http.StatusText(status), status)
+		}
+	}
+	kq, mux, changeEmail, amount := clienttest.New(t).Client(cfg), http.NewServeMux(), http.HandlerFunc(greet), 2000
+	mux.Handle("/account/email", kq.RequireRecent(5*time.Minute, changeEmail))
+	mux.Handle("/pay", kq.Require(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if amount > 1000 && !kq.Meets(w, r, client.Demand{MaxAge: 5 * time.Minute}) {
+			return
+		}
+		greet(w, r)
+	})))
+	for want, option := range map[string]client.IssueOption{"hello, ada": client.WithRefresh(0, 0), "/login?again": nil} {
+		token, err := kq.Issue(t.Context(), "ada", nil, option)
+		must(t, err)
+		for _, path := range []string{"/account/email", "/pay"} {
+			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, path, nil)
+			r.AddCookie(kq.Cookie(token))
+			if mux.ServeHTTP(w, r); w.Body.String()+w.Header().Get("Location") != want {
+				t.Errorf("%s: %d, %q", path, w.Code, w.Body)
+			}
+		}
+	}
+}
+
 func TestSnippetWithGrace(t *testing.T) {
 	var cfg client.Config
 	cfg.Grace = 5 * time.Minute
