@@ -257,6 +257,20 @@ func TestEachChangeHasAnAuditRecord(t *testing.T) {
 		}, []string{"KEY_MADE eve  16", "KEY_REWRAPPED eve  16"}},
 		{"the retirement of a master key", func() { r.ok(at(160), RetireMasterKey{ID: 6}) }, []string{"MASTER_KEY_RETIRED 6 "}},
 		{"an upgrade", func() { r.ok(at(160), Upgrade{Format: 2}) }, []string{"CLUSTER_UPGRADED c1  format:1>2"}},
+		{"a browser's key", func() {
+			r.ok(at(160), Upgrade{Format: DeviceFormat})
+			login := r.loginOf("ada", "phone")
+			login.Secret.Sealed, login.Candidate.Sealed = sealedUnder(7, login.Secret.Random), sealedUnder(7, login.Candidate.Random)
+			r.ok(at(160), login)
+			r.ok(at(160), r.registrationOf("phone", "key"))
+		}, []string{"CLUSTER_UPGRADED c1  format:2>3", "KEY_MADE ada LOGIN on phone 17", "KEY_MADE ada  on phone 18", "DEVICE_REGISTERED ada  on phone 17"}},
+		{"its first two proofs", func() {
+			for proofs := range uint64(2) {
+				proof := r.proofOf("phone", proofs, at(160))
+				proof.Candidate = nil
+				r.ok(at(160), proof)
+			}
+		}, []string{"SESSION_BOUND ada  on phone 17"}},
 		{"the time", func() { r.ok(at(160), SetTime{From: at(160), To: at(150)}) }, []string{"TIME_SET   time:2027-01-15T08:02:40Z>2027-01-15T08:02:30Z"}},
 		{"a refusal", func() { r.refused(at(160), Rotate{User: "nobody", Candidate: *r.cand()}, CodeUnknownSession) }, nil},
 		{"a tick", func() { r.ok(at(161), Tick{}) }, nil},
@@ -274,7 +288,7 @@ func TestEachChangeHasAnAuditRecord(t *testing.T) {
 	if e := k.entries[2]; e.Time != at(1).UnixMilli() || e.Position != 3 {
 		t.Errorf("wrong position or time: %+v", e)
 	}
-	r.apply(r.View().Time(), UpdateSettings{AdoptUntil: new(at(1e6))}, SetClaims{User: "ada"}, RevokeEverybody{})
+	r.apply(r.View().Time(), UpdateSettings{AdoptUntil: new(at(1e6))}, SetClaims{User: "bob"}, RevokeEverybody{})
 	recovered, err := Recover(lostCluster(t)) // the only change without a log entry
 	if err != nil {
 		t.Fatal(err)

@@ -93,6 +93,9 @@ var mapping = []struct {
 		name: "CodeSessionBegun", err: &fsm.Refusal{Code: fsm.CodeSessionBegun, Message: "no"},
 		code: connect.CodeUnavailable,
 	},
+	{name: "CodeRegistration", err: &fsm.Refusal{Code: fsm.CodeRegistration, Message: "no"}, code: connect.CodeAborted},
+	{name: "CodeNoProof", err: &fsm.Refusal{Code: fsm.CodeNoProof, Message: "no"}, code: connect.CodeAborted},
+	{name: "CodeStaleProof", err: &fsm.Refusal{Code: fsm.CodeStaleProof, Message: "no"}, code: connect.CodeAborted},
 	{
 		name: "CodeNewerSession", err: &fsm.Refusal{Code: fsm.CodeNewerSession, Message: "no"},
 		code: connect.CodeAborted,

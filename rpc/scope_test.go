@@ -12,6 +12,7 @@ import (
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/internal/secret"
+	"github.com/keyquorum/keyquorum/internal/softkey"
 	"github.com/keyquorum/keyquorum/internal/token"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -31,14 +32,19 @@ func TestLimitsApplyToRequestsWithoutAUser(t *testing.T) {
 			t.Fatal(err)
 		}
 		req := kind.New().Interface()
-		if refresh, ok := req.(*v1.RefreshRequest); ok {
-			refresh.RefreshToken = RefreshTokenOf("bob")
+		switch req := req.(type) {
+		case *v1.RefreshRequest:
+			req.RefreshToken = RefreshTokenOf("bob")
+		case *v1.RefreshBoundRequest:
+			req.Token = RefreshTokenOf("bob")
+		case *v1.RegisterRequest:
+			req.Proof = softkey.New().Registration("kqc_" + RefreshTokenOf("bob")[4:])
 		}
 		if err := scope(&fsm.Limits{}, req); err != nil {
 			t.Errorf("%s without limits: %v", name, err)
 		}
 		err = scope(&fsm.Limits{Users: []string{"ada"}}, req)
-		if errors.Is(err, fault.ErrPermissionDenied) == slices.Contains(unrestricted, path.Base(name)) {
+		if errors.Is(err, fault.ErrPermissionDenied) == (slices.Contains(unrestricted, path.Base(name)) && !isPeer(name)) {
 			t.Errorf("%s with limits: %v", name, err)
 		}
 	}

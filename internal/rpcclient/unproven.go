@@ -88,8 +88,10 @@ func refusalOf(op string, found finding) error {
 	case v1.ScreenResponse_AHEAD:
 		return tokenAhead(op)
 	case v1.ScreenResponse_MISSING_PROOF:
-		return &Error{Op: op, Field: "refreshToken", kind: ErrNoProof,
-			Message: "refreshToken: the session is bound to a device, and refreshes only with a proof of its key"}
+		return &Error{
+			Op: op, Field: "refreshToken", kind: ErrNoProof,
+			Message: "refreshToken: the session is bound to a device, and refreshes only with a proof of its key",
+		}
 	case v1.ScreenResponse_STALE_PROOF:
 		return &Error{Op: op, Field: "proof", kind: ErrStaleProof, Message: "proof: its challenge is missing, old or used: sign the new one"}
 	case v1.ScreenResponse_WRONG_PROOF:

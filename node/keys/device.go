@@ -17,10 +17,10 @@ const minBindingTTL = 5 * time.Minute
 // offerBinding adds the challenge for a registration to the response of a login, or the reason why it has none.
 func (s *Service) offerBinding(res *v1.LoginResponse, session *openSession) {
 	const not = "the session cannot be bound to the browser, as "
-	switch life := res.GetExpiresAt().AsTime().Sub(res.GetIssuedAt().AsTime()); {
+	switch {
 	case s.view().Format() < fsm.DeviceFormat:
 		res.Warnings = append(res.Warnings, not+`the cluster's format is too old: run "keyquorum upgrade"`)
-	case life < minBindingTTL:
+	case session.state.TTL < minBindingTTL:
 		res.Warnings = append(res.Warnings, not+"its tokens last under 5 minutes: raise ttl")
 	default:
 		res.BindingChallenge = new(session.sign(token.UseRegistration, 0))
