@@ -57,6 +57,10 @@ type Config struct {
 	// NoRefresh makes Require, Identify and Optional ignore the refresh cookie. Set it if this service lacks the role
 	// refresher, or if the cookies of its responses do not reach the browser.
 	NoRefresh bool
+	// BindSessions makes LoginBrowser and RestartLogin offer to bind the session to a key in the browser's device, so
+	// that copied cookies work only until their access token expires. Browsers without support log in as before. A guard
+	// or ServeBinding has to get the requests for BindingPath. Set it only after every service and gateway is upgraded.
+	BindSessions bool
 	// Legacy lets Verify and the middleware accept the JWTs that the application signed itself, until the cluster's
 	// adopt-until: see docs/guides/adopting.md. The service needs the role issuer.
 	Legacy LegacyVerifier
@@ -88,6 +92,9 @@ type Config struct {
 	// CallStream says whether verifications, logins, refreshes and lease renewals share one long-lived request to each
 	// node, which is several times faster. Where a node or proxy cannot stream, each call is a request of its own.
 	CallStream CallStreamMode
+
+	// envFault is FromEnv's error, which New returns.
+	envFault error
 }
 
 // CallStreamMode is a value of Config.CallStream.
@@ -158,7 +165,7 @@ func New(cfg Config) (*Client, error) {
 
 // check reports every problem in the fields that rpcclient could not name in its own errors.
 func (c *Config) check() error {
-	var faults []error
+	faults := []error{c.envFault}
 	if c.CAFile == "" && (c.CertFile != "" || c.KeyFile != "") {
 		faults = append(faults, errors.New("CAFile: is required with CertFile and KeyFile"))
 	}

@@ -1,21 +1,34 @@
 package client
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 )
 
 // FromEnv returns a Config from the environment variables that the command line also uses: KEYQUORUM_ADDR,
-// KEYQUORUM_TLS_CA, KEYQUORUM_TLS_CERT, KEYQUORUM_TLS_KEY, KEYQUORUM_API_TOKEN, KEYQUORUM_API_TOKEN_FILE and
-// KEYQUORUM_REGION. Addresses are separated by commas, semicolons or white space. White space and quotes around a value
-// are ignored, and a path can begin with ~/.
+// KEYQUORUM_TLS_CA, KEYQUORUM_TLS_CERT, KEYQUORUM_TLS_KEY, KEYQUORUM_API_TOKEN, KEYQUORUM_API_TOKEN_FILE,
+// KEYQUORUM_REGION and KEYQUORUM_BIND_SESSIONS. Addresses are separated by commas, semicolons or white space. White space
+// and quotes around a value are ignored, and a path can begin with ~/. New reports a value that cannot be read.
 func FromEnv() Config {
+	bind, err := envBool("BIND_SESSIONS")
 	return Config{
 		Addrs:  []string{env("ADDR")},
 		CAFile: envPath("TLS_CA"), CertFile: envPath("TLS_CERT"), KeyFile: envPath("TLS_KEY"),
 		APIToken: env("API_TOKEN"), APITokenFile: envPath("API_TOKEN_FILE"),
-		Region: env("REGION"),
+		Region: env("REGION"), BindSessions: bind, envFault: err,
+	}
+}
+
+func envBool(name string) (bool, error) {
+	switch value := env(name); strings.ToLower(value) {
+	case "true", "1", "yes":
+		return true, nil
+	case "false", "0", "no", "":
+		return false, nil
+	default:
+		return false, fmt.Errorf("KEYQUORUM_%s: is %q, but must be true or false", name, value)
 	}
 }
 

@@ -30,7 +30,7 @@ type Error struct {
 // Error returns what failed, where and why, in one line.
 func (e *Error) Error() string { return e.cause.Error() }
 
-// Unwrap returns ErrInvalidToken or ErrUnavailable, if it is one, and the cause, such as context.DeadlineExceeded.
+// Unwrap returns the error's kind, such as ErrInvalidToken or ErrUnavailable, and the cause, such as context.DeadlineExceeded.
 func (e *Error) Unwrap() []error {
 	if e.kind == nil {
 		return []error{e.cause}
@@ -39,8 +39,8 @@ func (e *Error) Unwrap() []error {
 }
 
 // HTTPStatus returns the status for a response after a call has returned err: 200 for nil, 401 for ErrInvalidToken, 503
-// for ErrUnavailable, 400 for an invalid argument, and 500 for anything else. If the cluster refuses this service's own
-// credentials, that is 500 and not 401: logging in again would not help the user.
+// for ErrUnavailable, 400 for an invalid argument or proof, and 500 for anything else. If the cluster refuses this
+// service's own credentials, that is 500 and not 401: logging in again would not help the user.
 func HTTPStatus(err error) int {
 	e, ok := errors.AsType[*Error](err)
 	switch {
@@ -50,7 +50,7 @@ func HTTPStatus(err error) int {
 		return http.StatusUnauthorized
 	case errors.Is(err, ErrUnavailable):
 		return http.StatusServiceUnavailable
-	case errors.Is(err, errAmbiguous), errors.Is(err, rpcclient.ErrInvalidArgument),
+	case errors.Is(err, errAmbiguous), errors.Is(err, rpcclient.ErrInvalidArgument), isAboutProof(err),
 		ok && e.Field != "" && !errors.Is(err, rpcclient.ErrPermissionDenied):
 		return http.StatusBadRequest
 	}
@@ -75,6 +75,12 @@ func wrapError(op string, err error) error {
 	switch kind := cause.Kind(); {
 	case errors.Is(kind, rpcclient.ErrConflict): // of a renewal, a refresh or an adoption
 		e.kind = ErrInvalidToken
+	case errors.Is(kind, rpcclient.ErrNoProof):
+		e.kind = errNoProof
+	case errors.Is(kind, rpcclient.ErrWrongProof):
+		e.kind = ErrProof
+	case errors.Is(kind, rpcclient.ErrStaleProof):
+		e.kind = &NonceError{Nonce: cause.Challenge}
 	case errors.Is(kind, rpcclient.ErrResourceExhausted) && cause.RetryAt.IsZero():
 		e.kind = nil
 	default:

@@ -24,8 +24,9 @@ type exchange struct {
 }
 
 // exchangeCookies authenticates a request whose access token failed with reason. If no cookie helps, the error wraps
-// only reason: an invalid refresh cookie is never deleted, so it must not lock a guest out.
-func (c *Client) exchangeCookies(r *http.Request, reason error) (*Verified, *exchange, error) {
+// only reason, and ErrProof for a bound session: an invalid refresh cookie is never deleted, so it must not lock a guest
+// out. If an invalid cookie among access keeps the browser from refreshing its bound session, it is a *redirect.
+func (c *Client) exchangeCookies(r *http.Request, access credentials, reason error) (*Verified, *exchange, error) {
 	all := c.exchangeableCookies(r)
 	switch {
 	case len(all) == 0:
@@ -36,7 +37,7 @@ func (c *Client) exchangeCookies(r *http.Request, reason error) (*Verified, *exc
 	ctx, cancel := withDefaultTimeout(r.Context())
 	defer cancel()
 	var user *Verified
-	var refused error
+	var refused, again error
 	e := &exchange{began: time.Now()}
 	c.screenCookies(ctx, all)
 	for _, one := range all {
@@ -45,6 +46,10 @@ func (c *Client) exchangeCookies(r *http.Request, reason error) (*Verified, *exc
 			break
 		}
 		switch v, token, err := c.exchangeCookie(ctx, one); {
+		case errors.Is(err, ErrProof) && access.hasStaleCookieOf(one.token):
+			again = &redirect{c.Cookie(nil)}
+		case errors.Is(err, ErrProof):
+			reason, refused = fmt.Errorf("%w: %w", reason, ErrProof), cmp.Or(refused, err)
 		case errors.Is(err, ErrInvalidToken):
 			refused = cmp.Or(refused, err)
 		case err != nil:
@@ -57,10 +62,14 @@ func (c *Client) exchangeCookies(r *http.Request, reason error) (*Verified, *exc
 			user.link(v)
 		}
 	}
-	if user == nil {
-		return nil, nil, fmt.Errorf("%w; a cookie was not exchanged: %s", reason, refused.Error())
+	switch {
+	case user != nil:
+		e.replaces = access
+		return user, e, nil
+	case again != nil:
+		return nil, nil, again
 	}
-	return user, e, nil
+	return nil, nil, fmt.Errorf("%w; a cookie was not exchanged: %s", reason, refused.Error())
 }
 
 // screenCookies checks several refresh cookies in one call, and sets err in those that are not worth a refresh. A
@@ -69,7 +78,7 @@ func (c *Client) screenCookies(ctx context.Context, all credentials) {
 	var tokens []string
 	var cookies []*credential
 	for i, one := range all {
-		if isRefreshToken(one.token) && !c.refused.has(one.token) {
+		if isRefreshToken(one.token) && !c.refused.has(one.token) && !c.refused.has(boundMark+one.token) {
 			tokens, cookies = append(tokens, one.token), append(cookies, &all[i])
 		}
 	}
@@ -82,6 +91,9 @@ func (c *Client) screenCookies(ctx context.Context, all credentials) {
 
 var errJustRefused = fmt.Errorf("%w: the cluster refused it within the last minute", ErrInvalidToken)
 
+// boundMark comes before a refresh token in the refusals if its session goes on, but needs a proof.
+const boundMark = "bound "
+
 // exchangeCookie exchanges a refresh token or a legacy token.
 func (c *Client) exchangeCookie(ctx context.Context, cookie credential) (v *Verified, t *Token, err error) {
 	token := cookie.token
@@ -90,6 +102,8 @@ func (c *Client) exchangeCookie(ctx context.Context, cookie credential) (v *Veri
 		err = cookie.err
 	case c.refused.has(token):
 		return nil, nil, errJustRefused
+	case c.refused.has(boundMark + token):
+		return nil, nil, errNoProof
 	case isRefreshToken(token):
 		v, t, err = c.refreshUser(ctx, token)
 	default:
@@ -97,6 +111,8 @@ func (c *Client) exchangeCookie(ctx context.Context, cookie credential) (v *Veri
 	}
 	if errors.Is(err, rpcclient.ErrConflict) {
 		c.refused.add(token)
+	} else if errors.Is(err, ErrProof) {
+		c.refused.add(boundMark + token)
 	}
 	return v, t, err
 }

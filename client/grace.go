@@ -120,7 +120,8 @@ const (
 )
 
 // refreshEarly replaces an access cookie that would expire during the grace, since a refresh needs the cluster. If it
-// returns no exchange, the request goes on with v, unless the error is ErrInvalidToken: the session may have ended.
+// returns no exchange, the request goes on with v, unless the error is a *redirect, or ErrInvalidToken: the session may
+// have ended.
 func (c *Client) refreshEarly(r *http.Request, v *Verified, all credentials) (*Verified, *exchange, error) {
 	i := slices.IndexFunc(all, func(one credential) bool { return one.user == v && !one.inHeader })
 	if i < 0 || v.InGrace || !c.isDue(v) || c.memory.grace.inOutage() {
@@ -129,6 +130,9 @@ func (c *Client) refreshEarly(r *http.Request, v *Verified, all credentials) (*V
 	cookies := slices.DeleteFunc(c.exchangeableCookies(r), func(one credential) bool {
 		return readUnverified(one.token) != unverified{v.User, v.Session}
 	})
+	if len(cookies) > 0 && (v.Bound || c.refused.has(boundMark+cookies[0].token)) { // the verdict can precede the binding
+		return nil, nil, c.promptRefresh(r, v)
+	}
 	// Of two cookies for one session, one may be spent. And parallel requests cannot share a result, so one of them asks.
 	if len(cookies) != 1 || !c.memory.grace.refreshed.addNew(all[i].token+cookies[0].token, earlyPause) {
 		return nil, nil, nil

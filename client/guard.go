@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -25,6 +26,9 @@ import (
 //
 // With Config.Grace, it also uses the refresh cookie shortly before the access cookie expires. In an outage, it passes
 // reads whose tokens are cached, with Verified.InGrace set; other requests with a token get 503 at once.
+//
+// It serves BindingPath as ServeBinding does. Only the browser can refresh a bound session, so where the guard would use
+// its refresh cookie, it may respond with a 307 to the same URL instead. That does not go through Config.Refuse.
 func (c *Client) Require(next http.Handler) http.Handler {
 	return c.guard(next, func(error) bool { return false })
 }
@@ -67,6 +71,9 @@ func FromContext(ctx context.Context) *Verified {
 
 func (c *Client) guard(next http.Handler, isGuest func(error) bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if c.servedBinding(w, r) {
+			return
+		}
 		if c.cfg.Preflight != nil && isPreflight(r) {
 			c.cfg.Preflight.ServeHTTP(w, r)
 			return
@@ -76,6 +83,10 @@ func (c *Client) guard(next http.Handler, isGuest func(error) bool) http.Handler
 			r = r.WithContext(NewContext(r.Context(), v))
 			r.Header = c.withAccessCookie(r.Header, e.token, e.replaces)
 			c.serveExchanged(w, r, next, e)
+			return
+		}
+		if again, ok := errors.AsType[*redirect](err); ok {
+			again.send(w, r)
 			return
 		}
 		if all.staleCookie() && (err == nil || isUnauthenticated(err)) {
@@ -97,13 +108,15 @@ func (c *Client) admit(r *http.Request) (v *Verified, all credentials, e *exchan
 		switch next, e, failure := c.refreshEarly(r, v, all); {
 		case e != nil:
 			return next, all, e, nil
+		case isRedirect(failure):
+			return nil, all, nil, failure
 		case errors.Is(failure, ErrInvalidToken): // the session has ended, unless the refresh cookie is forged
 			v, all, err = c.authenticate(r)
 		}
 	}
 	if err != nil && all.allowExchange(err) {
-		if v, e, err = c.exchangeCookies(r, err); err == nil {
-			e.replaces = all
+		if v, e, err = c.exchangeCookies(r, all, err); isUnauthenticated(err) {
+			err = cmp.Or(c.checkSkipped(r.Context(), r), err)
 		}
 	}
 	return v, all, e, err

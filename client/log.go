@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"strings"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -21,13 +22,14 @@ type failureLog struct {
 	logger                       *slog.Logger
 	unavailable, invalid, denied rate.Sometimes
 	uncached, unrefreshed        rate.Sometimes
-	unadopted                    rate.Sometimes
+	unadopted, unbound           rate.Sometimes
 }
 
 func newFailureLog(logger *slog.Logger) *failureLog {
 	l := &failureLog{logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
 	l.unavailable.Interval, l.invalid.Interval, l.denied.Interval = logInterval, logInterval, logInterval
 	l.uncached.Interval, l.unrefreshed.Interval, l.unadopted.Interval = logInterval, logInterval, logInterval
+	l.unbound.Interval = logInterval
 	return l
 }
 
@@ -41,6 +43,14 @@ func (l *failureLog) notRefreshing(err error) {
 	l.unrefreshed.Do(func() {
 		l.logger.Warn("keyquorum: this service cannot use a refresh cookie; if that is intended, turn refreshing off",
 			"error", err)
+	})
+}
+
+// notBinding logs why a login could not offer binding. A node that is too old gives no reason.
+func (l *failureLog) notBinding(ctx context.Context, warnings []string) {
+	l.unbound.Do(func() {
+		l.logger.WarnContext(ctx, "keyquorum: a login cannot be bound to its device", "reason",
+			cmp.Or(strings.Join(warnings, "; "), `update all nodes, then run "keyquorum upgrade"`))
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/keyquorum/keyquorum/internal/secret"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // LoginOption changes the session that LoginBrowser and RestartLogin begin. A nil option changes nothing.
@@ -60,7 +61,8 @@ const maxLogins = 3
 
 // LoginBrowser logs a browser in as a user whom the caller has authenticated. It ends the sessions of the browser's old
 // cookies as LogoutBrowser does, begins a session with a refresh token and the User-Agent as its label, and sets both
-// cookies. Call it after a second factor too: SetClaims would also raise a copy of the old cookies.
+// cookies. Call it after a second factor too: SetClaims would also raise a copy of the old cookies. With
+// Config.BindSessions, and unless RememberMe is false, it also offers to bind the session to the browser's device.
 //
 // It only adds headers to w, and none if it fails; the old sessions may then have ended. It needs no guard before it.
 // Serve it behind http.CrossOriginProtection, or another site's form can replace the browser's login. The service needs
@@ -85,11 +87,15 @@ func (c *Client) LoginBrowser(
 	if _, err := c.endSessionsOf(r.Context(), "LoginBrowser", tokens); err != nil {
 		return nil, err
 	}
+	if err := c.checkSkipped(r.Context(), r); err != nil { // its key would bring the previous user back
+		return nil, err
+	}
 	t, err := c.beginChecked(r.Context(), user, r.UserAgent(), claims, &o)
 	if err != nil {
 		return nil, err
 	}
 	c.SetCookies(w, t)
+	c.offerBinding(w, t)
 	return &Verified{
 		User: user, Session: t.Session, IssuedAt: t.ExpiresAt.Add(-t.life), ExpiresAt: t.ExpiresAt,
 		LoggedInAt: t.loggedInAt, Bound: t.bound, token: secret.NewRef(t.Reveal()),
@@ -147,7 +153,8 @@ func (c *Client) beginChecked(
 			id = transientPrefix + rand.Text()
 		}
 		t, err := c.Issue(ctx, user, claims.AsMap(),
-			InSession(id), WithLabel(label), WithTTL(o.ttl), WithRefresh(o.idle, o.maxAge))
+			InSession(id), WithLabel(label), WithTTL(o.ttl), WithRefresh(o.idle, o.maxAge),
+			loginOption(func(login *v1.LoginRequest) { login.OfferBinding = c.cfg.BindSessions && o.remember }))
 		if err != nil {
 			return nil, err
 		}

@@ -38,6 +38,9 @@ func (c *Client) LogoutBrowser(w http.ResponseWriter, r *http.Request) (LogoutRe
 	if err := cmp.Or(err, tooMany); err != nil {
 		return LogoutResult{}, err
 	}
+	if err := c.checkSkipped(ctx, r); err != nil { // its key would log the browser in again
+		return LogoutResult{}, err
+	}
 	if result.Sessions > 0 {
 		result.Note = ""
 	} else {
@@ -111,9 +114,10 @@ func (c *Client) endSessionOf(ctx context.Context, token string) (*v1.RevokeResp
 		return c.endLegacySession(ctx, token)
 	case isRefreshToken(token):
 		// Only a refresh tells the token's audience. If its session has ended, the refusal waits until that is final.
-		// No other failure may prevent a logout: a thief can use up the budget, and a full disk stops only refreshes.
+		// No other failure may prevent a logout: a thief can use up the budget, a full disk stops only refreshes,
+		// and a bound session goes on although it refuses the token.
 		_, err := c.refresh(ctx, token)
-		if refusal, ok := errors.AsType[*rpcclient.Error](err); ok && errors.Is(err, ErrInvalidToken) {
+		if refusal, ok := errors.AsType[*rpcclient.Error](err); ok && errors.Is(err, rpcclient.ErrConflict) {
 			return &v1.RevokeResponse{Note: &refusal.Message}, nil
 		}
 	case !c.isAudienceOf(token):

@@ -48,6 +48,8 @@ type grace struct {
 	endedBefore map[string]struct{}
 	// refreshed has the cookies for which an early refresh was just tried.
 	refreshed refusals
+	// prompted has the cookies of bound sessions that the browser was prompted to refresh.
+	prompted refusals
 	wakeup    chan struct{}
 
 	mu sync.Mutex

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,25 +24,44 @@ import (
 // The session ends when it was not refreshed for idle, and at the latest maxAge after the login. idle is at least twice
 // the token's lifetime, or 0 for no limit. A maxAge of 0 is the cluster's max-session, 30 days unless changed.
 func WithRefresh(idle, maxAge time.Duration) IssueOption {
-	// An IssueRequest has no fields for the limits, so it carries them as unknown fields. It is never sent with them.
-	limits, _ := proto.Marshal(&v1.LoginRequest{Idle: durationpb.New(idle), Max: durationpb.New(maxAge)}) // cannot fail
-	return func(r *v1.IssueRequest) { r.ProtoReflect().SetUnknown(limits) }
+	return loginOption(func(login *v1.LoginRequest) { login.Idle, login.Max = durationpb.New(idle), durationpb.New(maxAge) })
+}
+
+// loginOption returns an option for fields that only a LoginRequest has. The IssueRequest carries them as unknown
+// fields, and is never sent with them.
+func loginOption(set func(*v1.LoginRequest)) IssueOption {
+	return func(r *v1.IssueRequest) {
+		login := cmp.Or(carriedBy(r), &v1.LoginRequest{})
+		set(login)
+		fields, _ := proto.Marshal(login) // the options' texts are UTF-8
+		r.ProtoReflect().SetUnknown(fields)
+	}
+}
+
+// carriedBy returns what loginOption has set; nil if there is nothing.
+func carriedBy(req *v1.IssueRequest) *v1.LoginRequest {
+	fields := req.ProtoReflect().GetUnknown()
+	if len(fields) == 0 {
+		return nil
+	}
+	var login v1.LoginRequest
+	if proto.Unmarshal(fields, &login) != nil {
+		return nil
+	}
+	return &login
 }
 
 // asLogin converts a request that WithRefresh has changed. It returns nil for any other.
 func asLogin(req *v1.IssueRequest) *v1.LoginRequest {
-	carried := req.ProtoReflect().GetUnknown()
-	if len(carried) == 0 {
-		return nil
-	}
-	var limits v1.LoginRequest
-	if proto.Unmarshal(carried, &limits) != nil || limits.GetMax() == nil {
+	limits := carriedBy(req)
+	if limits.GetMax() == nil {
 		return nil
 	}
 	return &v1.LoginRequest{
 		User: req.GetUser(), Session: req.GetSession(), Label: req.Label,
 		Ttl: req.GetTtl(), Audience: req.GetAudience(), Claims: req.GetClaims(),
 		Idle: unlessZero(limits.GetIdle().AsDuration()), Max: unlessZero(limits.GetMax().AsDuration()),
+		OfferBinding: limits.GetOfferBinding(), DpopJkt: limits.DpopJkt,
 	}
 }
 
@@ -56,7 +76,11 @@ func (c *Client) login(ctx context.Context, req *v1.LoginRequest) (*Token, error
 		return &Token{}, wrapError("Issue", err)
 	}
 	c.coverIssued(interim, res)
-	return c.checkCookieSize(newRefreshable(res))
+	t := newRefreshable(res)
+	if t.challenge = secret.NewText(res.GetBindingChallenge()); req.GetOfferBinding() && t.challenge.Empty() {
+		c.log.notBinding(ctx, res.GetWarnings())
+	}
+	return c.checkCookieSize(t)
 }
 
 // Refresh exchanges a refresh token for an access token. The middleware does this for cookies; call it for devices that
@@ -66,6 +90,8 @@ func (c *Client) login(ctx context.Context, req *v1.LoginRequest) (*Token, error
 // It is safe to retry. It returns ErrInvalidToken if the token is forged or for another audience, if its session has
 // ended, or if it was reused, which ends the session. It returns ErrUnavailable if the session or its user has
 // exceeded the cluster's refreshes-per-minute. The service needs the role refresher or issuer.
+//
+// For a session that is bound to a device, the error is both ErrProof and ErrInvalidToken, and the session goes on.
 func (c *Client) Refresh(ctx context.Context, refreshToken string) (*Token, error) {
 	res, err := c.refresh(ctx, refreshToken)
 	if err != nil {
@@ -74,9 +100,9 @@ func (c *Client) Refresh(ctx context.Context, refreshToken string) (*Token, erro
 	return newRefreshable(res), nil
 }
 
-// recordRefresh is failureLog.record, except that one user's budget is no outage. The leader logs that, with the name.
+// recordRefresh is failureLog.record, except for what is about one user. The leader logs a spent budget, with the name.
 func (c *Client) recordRefresh(ctx context.Context, err error) error {
-	if rpcclient.IsOverBudget(err) {
+	if rpcclient.IsOverBudget(err) || isAboutProof(err) {
 		return err
 	}
 	return c.log.record(ctx, err)
@@ -95,10 +121,17 @@ func (c *Client) refresh(ctx context.Context, token string) (*v1.RefreshResponse
 	if !isRefreshToken(token) {
 		return nil, errNotRefreshToken
 	}
-	interim := c.memory.grace.interimTable()
-	res, err := unlessOutage(ctx, c.memory.grace, func(ctx context.Context) (*v1.RefreshResponse, error) {
+	return c.refreshBy(ctx, token, func(ctx context.Context) (*v1.RefreshResponse, error) {
 		return c.nodes.RefreshUnproven(ctx, &v1.RefreshRequest{RefreshToken: token, Audience: &c.cfg.Audience})
 	})
+}
+
+// refreshBy makes a call that refreshes the session of a token, and tells grace the result.
+func (c *Client) refreshBy(
+	ctx context.Context, token string, call func(context.Context) (*v1.RefreshResponse, error),
+) (*v1.RefreshResponse, error) {
+	interim := c.memory.grace.interimTable()
+	res, err := unlessOutage(ctx, c.memory.grace, call)
 	if err == nil {
 		c.coverIssued(interim, res)
 	} else if errors.Is(err, rpcclient.ErrConflict) { // the session has ended, which a client without a lease may not know

@@ -24,6 +24,8 @@ type Token struct {
 
 	text, refresh     secret.Text
 	life, sessionLife time.Duration
+	// challenge is what a browser signs to register its key; empty unless the login offers binding.
+	challenge secret.Text
 	// refreshable means that the session has refresh tokens, even if refresh is empty.
 	refreshable bool
 	// loggedInAt and bound are as in Verified.
@@ -172,6 +174,9 @@ func newIssueRequest(
 	}
 	if keepTTL = req.RenewsKeyId == keepTTLMark; keepTTL {
 		req.RenewsKeyId = nil
+	}
+	if login := carriedBy(req); login != nil && login.DpopJkt != nil && login.GetMax() == nil {
+		return nil, false, invalidArgument("options", "BindToKey needs a refresh token: pass it to Issue with WithRefresh")
 	}
 	req.Claims, err = encodeClaims(claims, renews)
 	return req, keepTTL, err
