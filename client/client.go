@@ -76,7 +76,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Refuse responds to the requests that Require, Identify and Optional refuse. The status is 401 without a valid
 	// token, 400 for ambiguous credentials, and 503 if the token cannot be verified now. The headers for the status are
-	// already set. err is for the log. By default the response is the status with its name.
+	// already set. err is for the log. By default the response is the status with its name. Meets calls it too, with 401
+	// for a user who is logged in.
 	Refuse func(w http.ResponseWriter, r *http.Request, status int, err error)
 	// MaxKept is how many verified tokens the client caches; by default 640,000. Each takes about 110 bytes, plus its
 	// user and session id. One with long names counts as several. If it is negative, nodes verify every token.

@@ -4,7 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
+)
+
+const (
+	// bindingTime is how long after its login a browser may take to register its key.
+	bindingTime = 3 * time.Second
+	// bindingPause keeps the redirects during bindingTime well below the 20 that browsers follow.
+	bindingPause = 500 * time.Millisecond
 )
 
 // These are the errors that Config.Refuse gets for a user who does not meet a Demand. The session goes on.
@@ -65,6 +74,11 @@ func (c *Client) Meets(w http.ResponseWriter, r *http.Request, d Demand) bool {
 	if !old && !unbound {
 		return true
 	}
+	if !old && c.mayBeBinding(r, v) {
+		sleep(r.Context(), bindingPause)
+		c.redirectToRefresh(w, r)
+		return false
+	}
 	challenge, unmet := `Bearer error="insufficient_user_authentication"`, []error(nil)
 	if old {
 		challenge += fmt.Sprintf(`, max_age="%d"`, max(0, d.MaxAge/time.Second))
@@ -82,4 +96,15 @@ func (c *Client) Meets(w http.ResponseWriter, r *http.Request, d Demand) bool {
 // isRecent reports whether v has logged in within maxAge. The token's own date limits what a slow local clock can hide.
 func (c *Client) isRecent(v *Verified, maxAge time.Duration) bool {
 	return !v.LoggedInAt.IsZero() && max(0, c.memory.now().Sub(v.LoggedInAt), v.IssuedAt.Sub(v.LoggedInAt)) <= maxAge
+}
+
+// mayBeBinding reports whether a browser may get a bound token if it loses the cookie with v's. One that cannot bind must
+// not be logged out by that, so it needs a refresh cookie and a cluster. A Bearer token would come again unchanged.
+func (c *Client) mayBeBinding(r *http.Request, v *Verified) bool {
+	if !c.cfg.BindSessions || v.InGrace || isTransient(v.Session) || v.IssuedAt.Sub(v.LoggedInAt) >= bindingTime {
+		return false
+	}
+	isBearer := func(header string) bool { return strings.Contains(header, v.Reveal()) }
+	isOfSession := func(one credential) bool { return readUnverified(one.token) == unverified{v.User, v.Session} }
+	return !slices.ContainsFunc(r.Header.Values("Authorization"), isBearer) && slices.ContainsFunc(c.exchangeableCookies(r), isOfSession)
 }

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/softkey"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
@@ -158,4 +160,93 @@ func TestTheLoginTimeLastsInTheCacheAndInGrace(t *testing.T) {
 	cluster.Stop(0)
 	testkit.Await(t, "grace", func() bool { return user().InGrace })
 	expectPage(t, kq.RequireRecent(time.Hour, whoami), "ada", ada.access)
+}
+
+// boundPage returns a page that needs a bound session, with its client and cluster.
+func boundPage(t *testing.T) (http.Handler, *client.Client, *clienttest.Cluster) {
+	t.Helper()
+	cluster := clienttest.NewWith(t, clienttest.Settings{NoLeases: true})
+	kq := cluster.Client(client.Config{CookieName: "s", BindSessions: true})
+	return kq.RequireBound(whoami), kq, cluster
+}
+
+func TestABrowserHasTimeToBindItsSession(t *testing.T) {
+	t.Parallel()
+	h, kq, _ := boundPage(t)
+	login, key := httptest.NewRecorder(), softkey.New()
+	ada, err := kq.LoginBrowser(login, withCookies(""), "ada")
+	noError(t, err)
+	first, began := httptest.NewRecorder(), time.Now()
+	h.ServeHTTP(first, withCookies("s="+ada.Reveal()+"; s-refresh="+login.Result().Cookies()[1].Value))
+	if set := first.Result().Cookies(); first.Code != http.StatusTemporaryRedirect || first.Header().Get("Location") != "/" ||
+		len(set) != 1 || set[0].Name != "s" || set[0].MaxAge >= 0 || time.Since(began) < 500*time.Millisecond {
+		t.Fatalf("after %v: %d, %v", time.Since(began), first.Code, first.Header())
+	}
+
+	var device struct {
+		ID string `json:"session_identifier"`
+	}
+	post := func(step, proof string) *httptest.ResponseRecorder {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, client.BindingPath+step, nil)
+		r.Header.Set("Secure-Session-Response", proof)
+		r.Header.Set("Sec-Secure-Session-Id", device.ID)
+		h.ServeHTTP(w, r)
+		return w
+	}
+	expectBound := func(want bool) {
+		t.Helper()
+		if all, err := kq.Devices(t.Context(), ada); len(all) != 1 || all[0].Bound != want {
+			t.Errorf("devices: %+v, %v", all, err)
+		}
+	}
+	challenge := strings.Split(login.Header().Get("Secure-Session-Registration"), `"`)[3]
+	noError(t, json.NewDecoder(post("register", key.Registration(challenge)).Body).Decode(&device))
+	expectBound(false)
+	challenge = strings.Split(post("refresh", "").Header().Get("Secure-Session-Challenge"), `"`)[1]
+	cookie := "s=" + post("refresh", key.Proof(challenge)).Result().Cookies()[0].Value
+	expectBound(true)
+	expectPage(t, h, "ada", cookie)
+	if v := guardedUser(t, kq, cookie); !v.LoggedInAt.Equal(ada.LoggedInAt) {
+		t.Errorf("%+v; the login was %+v", v, ada)
+	}
+}
+
+func TestABrowserThatCannotBindIsRefusedAndStaysLoggedIn(t *testing.T) {
+	t.Parallel()
+	h, kq, cluster := boundPage(t)
+	ada := browserLogin(t, kq.LoginBrowser, "", "ada")
+	expectPage(t, h, "-s", ada.refresh)
+	cluster.Advance(3 * time.Second)
+	set := expectPage(t, h, "Unauthorized +s", ada.refresh)
+	expectPage(t, h, "Unauthorized", ada.refresh+"s="+set[0].Value)
+	expectPage(t, kq.Require(whoami), "ada", "s="+set[0].Value)
+}
+
+func TestNoCookieIsDeletedUnlessThatCanBindTheSession(t *testing.T) {
+	t.Parallel()
+	h, kq, cluster := boundPage(t)
+	ada, other := browserLogin(t, kq.LoginBrowser, "", "ada"), browserLogin(t, kq.LoginBrowser, "", "ada")
+	expectPage(t, h, "Unauthorized", ada.access)
+	expectPage(t, h, "Unauthorized", ada.access+other.refresh)
+	expectPage(t, h, "Unauthorized", ada.both(), ada.Reveal())
+	expectPage(t, h, "Unauthorized", browserLogin(t, kq.LoginBrowser, "", "ada", client.RememberMe(false)).both())
+	expectPage(t, cluster.Client(client.Config{CookieName: "s"}).RequireBound(whoami), "Unauthorized", ada.both())
+
+	inGrace := *ada.Verified
+	inGrace.InGrace = true
+	for v, maxAge := range map[*client.Verified]time.Duration{&inGrace: 0, ada.Verified: -1} {
+		expectPage(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			kq.Meets(w, r.WithContext(client.NewContext(r.Context(), v)), client.Demand{MaxAge: maxAge, Bound: true})
+		}), "Unauthorized", ada.both())
+	}
+}
+
+func TestASessionThatIsBoundToAKeyMeetsTheDemandAtOnce(t *testing.T) {
+	t.Parallel()
+	h, kq, _ := boundPage(t)
+	options := []client.IssueOption{client.WithRefresh(0, 0), client.BindToKey(softkey.New().Thumbprint())}
+	expectPage(t, h, "ada", "", token(t, kq, "ada", options...))
+	if fake, err := client.FakeUser("ada", nil, options...); err != nil || !fake.Bound {
+		t.Errorf("a fake user: %+v, %v", fake, err)
+	}
 }
