@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -21,7 +22,7 @@ func TestTheVariablesThatDevPrintsWork(t *testing.T) {
 		t.Cleanup(stop)
 		code := make(chan int, 1)
 		go func() {
-			code <- runWith(ctx, []string{"dev", "--listen", "127.0.0.1:0"}, nil, &out, io.Discard,
+			code <- runWith(ctx, []string{"dev", "--listen", "127.0.0.1:0", "--bind-sessions=" + strconv.FormatBool(own != "")}, nil, &out, io.Discard,
 				func(name string) (string, bool) { return own, name == "KEYQUORUM_APP_SECRET" })
 		}()
 		printed := out.Await(t, `export KEYQUORUM_APP_URL=(\S+) KEYQUORUM_APP_SECRET=(\S+)\n`)
@@ -31,7 +32,11 @@ func TestTheVariablesThatDevPrintsWork(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		body, _ := io.ReadAll(res.Body)
 		_ = res.Body.Close()
+		if offered := strings.Contains(string(body), "Secure-Session-Registration"); offered != (own != "") {
+			t.Errorf("with --bind-sessions=%t: %s", own != "", body)
+		}
 		if stop(); res.StatusCode != http.StatusOK || own != "" && printed[2] != own || <-code != 0 {
 			t.Errorf("%s, with %s", res.Status, printed[0])
 		}

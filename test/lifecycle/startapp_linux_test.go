@@ -35,9 +35,9 @@ func TestStartServesTheApplicationAPI(t *testing.T) {
 	testkit.Program(t, "curl")
 	t.Parallel()
 	s := newStartSite(t)
-	kill := s.startWithPID("start cluster --app-api --port "+s.port, "Keyquorum is ready")
+	kill := s.startWithPID("start cluster --app-api --bind-sessions --port "+s.port, "Keyquorum is ready")
 	s.logIn()
-	s.run(withAppEnv + logInAtApp)
+	testkit.Contains(t, s.run(withAppEnv+logInAtApp), "Secure-Session-Registration")
 	s.run("tar -czf new.tar.gz --exclude cluster/n1/data cluster") // as for a backup, beside the socket
 
 	s.run("cp cluster/app.env old.env; sed -i 's/_APP_SECRET=.*/_APP_SECRET=short/' cluster/app.env; kill -HUP $(cat pid)")

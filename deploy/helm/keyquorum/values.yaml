@@ -89,8 +89,8 @@ gateway:
   grace: ""
   # Access rules, as in docs/guides/gateway-rules.md. The gateways apply changes without a restart.
   rules: []
-  # The roles in the gateways' certificate, if cert-manager creates it. Add refresher for the flag --refresh, and
-  # revoker for /revoke.
+  # The roles in the gateways' certificate, if cert-manager creates it. Add refresher for the flag --refresh or
+  # for bound sessions, and revoker for /revoke.
   roles: [verifier]
   # A gateway fits its watches, connections and cache into the memory limit: see docs/reference/gateway.md.
   resources:

@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/keyquorum/keyquorum/client"
-	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
 )
 
 // ServeApp serves the application API, which offers the Go client's calls to other languages: see
@@ -70,16 +69,20 @@ func (g *Gateway) callApp(w http.ResponseWriter, r *http.Request, call appCall) 
 	if err != nil {
 		return err
 	}
-	realm := rules.Realm{Audience: cmp.Or(req.audience, g.realm.Audience), Cookie: cmp.Or(req.cookieName, g.realm.Cookie)}
-	if req.kq, err = g.clients.get(realm); err != nil {
+	if req.kq, err = g.clients.get(req.realm()); err != nil {
 		return err
 	}
-	if slices.Contains(call.required, "token") {
-		if req.verified, err = req.kq.Verify(r.Context(), req.token); err != nil {
+	return call.serve(req)
+}
+
+// verifying returns a call that verifies the field token before serve.
+func verifying(serve func(*appRequest) error) func(*appRequest) error {
+	return func(q *appRequest) (err error) {
+		if q.verified, err = q.kq.Verify(q.r.Context(), q.token); err != nil {
 			return err
 		}
+		return serve(q)
 	}
-	return call.serve(req)
 }
 
 // sendJSON responds with a Content-Length, so that callers need not read chunks.

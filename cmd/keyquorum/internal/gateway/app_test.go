@@ -27,9 +27,10 @@ type fields = map[string]any
 // appAnswer has the fields of all responses.
 type appAnswer struct {
 	User *struct {
-		ID, Session, Token string
-		Claims             json.RawMessage
-		ExpiresAt          time.Time
+		ID, Session, Token    string
+		Claims                json.RawMessage
+		ExpiresAt, LoggedInAt time.Time
+		Bound                 bool
 	}
 	Refusal *struct {
 		Status  int
@@ -42,8 +43,8 @@ type appAnswer struct {
 	Guest, NoStore         bool
 	SetCookie, CookieNames []string
 	Headers                [][2]string
-	Sessions               int
-	Note                   string
+	Sessions, Status       int
+	Note, Body             string
 	Devices                []struct {
 		Session, Label string
 		Current        bool
@@ -290,6 +291,12 @@ func TestTheApplicationAPINamesTheBadField(t *testing.T) {
 		{"end-all-sessions", `{"user":""}`, "user"},
 		{"set-claims", `{"user":"ada"}`, "claims"},
 		{"watch", `{}`, "token"},
+		{"demand", `{"bound":true}`, "token"},
+		{"demand", `{"token":"a","bound":1}`, "bound"},
+		{"demand", `{"token":"a","maxAge":-1}`, "maxAge"},
+		{"device", `{"url":"/_keyquorum/device/refresh"}`, "method"},
+		{"device", `{"url":"/login","method":"POST"}`, "url"},
+		{"device", `{"url":"%","method":"POST"}`, "url"},
 		{"authenticate", `{"cookie":["a=b"]}`, "cookie"},
 		{"authenticate", ``, ""},
 		{"authenticate", `{}{}`, ""},

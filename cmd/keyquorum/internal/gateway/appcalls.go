@@ -3,6 +3,7 @@ package gateway
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -22,36 +23,46 @@ type appCall struct {
 
 var (
 	realmFields   = []string{"audience", "cookieName"} // of every call
-	browserFields = []string{"cookie", "authorization", "userAgent"}
+	browserFields = []string{"cookie", "authorization", "userAgent", "secureSessionSkipped"}
 	loginFields   = slices.Concat(browserFields, []string{"claims", "remember", "idle", "maxAge", "ttl"})
+	deviceFields  = []string{"cookie", "secureSessionId", "secureSessionResponse"}
 
 	appCalls = map[string]appCall{
-		"/v1/authenticate":       {(*appRequest).authenticate, nil, slices.Concat(browserFields, []string{"grace"})},
+		"/v1/authenticate":       {(*appRequest).authenticate, nil, slices.Concat(browserFields, []string{"url", "grace"})},
+		"/v1/demand":             {(*appRequest).demand, []string{"token"}, []string{"maxAge", "bound", "url", "cookie", "grace"}},
+		"/v1/device":             {(*appRequest).device, []string{"url", "method"}, deviceFields},
 		"/v1/login":              {(*appRequest).login, []string{"user"}, loginFields},
 		"/v1/restart-login":      {(*appRequest).restartLogin, []string{"user"}, loginFields},
 		"/v1/logout":             {(*appRequest).logout, nil, browserFields},
-		"/v1/devices":            {(*appRequest).devices, []string{"token"}, nil},
+		"/v1/devices":            {verifying((*appRequest).devices), []string{"token"}, nil},
 		"/v1/end-session":        {(*appRequest).endSession, []string{"user", "session"}, nil},
-		"/v1/end-other-sessions": {(*appRequest).endOtherSessions, []string{"token"}, nil},
+		"/v1/end-other-sessions": {verifying((*appRequest).endOtherSessions), []string{"token"}, nil},
 		"/v1/end-all-sessions":   {(*appRequest).endAllSessions, []string{"user"}, nil},
 		"/v1/set-claims":         {(*appRequest).setClaims, []string{"user", "claims"}, []string{"session"}},
-		"/v1/watch":              {(*appRequest).watch, []string{"token"}, nil},
+		"/v1/watch":              {verifying((*appRequest).watch), []string{"token"}, nil},
 	}
 )
 
 // browserResponse records what the client would have sent to the browser.
 type browserResponse struct {
 	header http.Header
-	// status and err are those of a refusal.
 	status int
-	err    error
+	body   []byte
+	// err is the reason for a refusal.
+	err error
 }
 
-func newBrowserResponse() *browserResponse { return &browserResponse{header: http.Header{}} }
+func newBrowserResponse() *browserResponse {
+	return &browserResponse{header: http.Header{}, status: http.StatusOK}
+}
 
-func (b *browserResponse) Header() http.Header       { return b.header }
-func (*browserResponse) WriteHeader(int)             {}
-func (*browserResponse) Write(p []byte) (int, error) { return len(p), nil }
+func (b *browserResponse) Header() http.Header    { return b.header }
+func (b *browserResponse) WriteHeader(status int) { b.status = status }
+
+func (b *browserResponse) Write(p []byte) (int, error) {
+	b.body = append(b.body, p...)
+	return len(p), nil
+}
 
 // refuseOrRecord is the client's Config.Refuse. An application gets the status that a Go service would.
 func (g *Gateway) refuseOrRecord(w http.ResponseWriter, r *http.Request, status int, err error) {
@@ -74,16 +85,23 @@ func (b *browserResponse) lines() [][2]string {
 }
 
 type appUser struct {
-	ID        string          `json:"id"`
-	Session   string          `json:"session"`
-	Claims    json.RawMessage `json:"claims"`
-	ExpiresAt string          `json:"expiresAt"`
-	Token     string          `json:"token"`
-	InGrace   bool            `json:"inGrace"`
+	ID         string          `json:"id"`
+	Session    string          `json:"session"`
+	Claims     json.RawMessage `json:"claims"`
+	ExpiresAt  string          `json:"expiresAt"`
+	Token      string          `json:"token"`
+	InGrace    bool            `json:"inGrace"`
+	LoggedInAt *string         `json:"loggedInAt"`
+	Bound      bool            `json:"bound"`
 }
 
 func newAppUser(v *client.Verified) (*appUser, error) {
-	user := &appUser{ID: v.User, Session: v.Session, ExpiresAt: timestamp(v.ExpiresAt), Token: v.Reveal(), InGrace: v.InGrace}
+	user := &appUser{
+		ID: v.User, Session: v.Session, ExpiresAt: timestamp(v.ExpiresAt), Token: v.Reveal(), InGrace: v.InGrace, Bound: v.Bound,
+	}
+	if !v.LoggedInAt.IsZero() {
+		user.LoggedInAt = new(timestamp(v.LoggedInAt))
+	}
 	return user, v.Claims(&user.Claims)
 }
 
@@ -95,6 +113,7 @@ type (
 		User          *appUser      `json:"user"`
 		Refusal       *appRefusal   `json:"refusal"`
 		Guest         bool          `json:"guest"`
+		NeedsProof    bool          `json:"needsProof"`
 		SetCookie     []string      `json:"setCookie"`
 		RefreshCookie *timedCookies `json:"refreshCookie"`
 		CookieNames   [2]string     `json:"cookieNames"`
@@ -113,10 +132,13 @@ type (
 // authenticate reports what Require has done, and what Optional would have. Calling both could refresh twice.
 func (q *appRequest) authenticate() (err error) {
 	a := authentication{SetCookie: []string{}, CookieNames: [2]string{q.kq.Cookie(nil).Name, q.kq.RefreshCookie(nil).Name}}
-	response := newBrowserResponse()
+	r, response := q.browser(), newBrowserResponse()
+	if q.grace && q.url != "" { // only a read is redirected for the early refresh of a bound session
+		r.Method = http.MethodGet
+	}
 	q.gateway.cfg.guardOf(q.kq, q.grace).Require(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		a.User, err = newAppUser(client.FromContext(r.Context()))
-	})).ServeHTTP(response, q.browser())
+	})).ServeHTTP(response, r)
 	if err != nil {
 		return err
 	}
@@ -128,19 +150,31 @@ func (q *appRequest) authenticate() (err error) {
 			a.SetCookie = append(a.SetCookie, line)
 		}
 	}
+	a.NeedsProof = errors.Is(response.err, client.ErrProof)
 	a.NoStore = response.header["Cache-Control"] != nil
 	result := resultUser
 	if a.User == nil {
 		delete(response.header, "Set-Cookie") // a guest's page needs these two as well
 		delete(response.header, "Cache-Control")
-		a.Refusal = &appRefusal{response.status, response.lines()}
-		result = resultUnavailable
-		if a.Guest = response.status != http.StatusServiceUnavailable || rpcclient.IsOverBudget(response.err); a.Guest {
-			result = resultGuest
+		switch a.Refusal = q.refusal(response); {
+		case a.Refusal.Status == http.StatusTemporaryRedirect:
+			result = resultRedirect
+		case a.Refusal.Status == http.StatusServiceUnavailable && !rpcclient.IsOverBudget(response.err):
+			result = resultUnavailable
+		default:
+			result, a.Guest = resultGuest, true
 		}
 	}
 	q.gateway.metrics.authentications.WithLabelValues(result).Inc()
 	return sendJSON(q.w, http.StatusOK, &a)
+}
+
+// refusal returns what a guard has sent in place of a page.
+func (q *appRequest) refusal(response *browserResponse) *appRefusal {
+	if response.status == http.StatusTemporaryRedirect {
+		response.status = checkRedirect(response.header, headerBytes(q.url))
+	}
+	return &appRefusal{response.status, response.lines()}
 }
 
 func (q *appRequest) login() error        { return q.logInWith(q.kq.LoginBrowser) }
@@ -188,6 +222,7 @@ func (q *appRequest) devices() error {
 		Current   bool   `json:"current"`
 		StartedAt string `json:"startedAt"`
 		RenewedAt string `json:"renewedAt"`
+		Bound     bool   `json:"bound"`
 	}
 	found, err := q.kq.Devices(q.r.Context(), q.verified)
 	if err != nil {
@@ -195,7 +230,7 @@ func (q *appRequest) devices() error {
 	}
 	all := make([]device, len(found))
 	for i, d := range found {
-		all[i] = device{d.ID, d.Label, d.Current, timestamp(d.StartedAt), timestamp(d.RenewedAt)}
+		all[i] = device{d.ID, d.Label, d.Current, timestamp(d.StartedAt), timestamp(d.RenewedAt), d.Bound}
 	}
 	return sendJSON(q.w, http.StatusOK, map[string][]device{"devices": all})
 }

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
 	"github.com/keyquorum/keyquorum/internal/strictjson"
 )
 
@@ -36,12 +37,15 @@ type appRequest struct {
 
 	audience, cookieName             string
 	cookie, authorization, userAgent string
-	user, token                      string
-	session                          *string
-	claims                           json.RawMessage
-	remember                         *bool
-	grace                            bool
-	idle, maxAge, ttl                time.Duration
+	url, method                      string
+	// deviceID, proof and skipped are the headers of DBSC.
+	deviceID, proof, skipped string
+	user, token              string
+	session                  *string
+	claims                   json.RawMessage
+	remember                 *bool
+	grace, bound             bool
+	idle, maxAge, ttl        time.Duration
 }
 
 // read sets the fields from the body. A null counts as a field that was left out.
@@ -84,6 +88,18 @@ func (q *appRequest) readField(s *strictjson.Scanner, name string) (ok bool) {
 		q.authorization, ok = s.String()
 	case "userAgent":
 		q.userAgent, ok = s.String()
+	case "secureSessionId":
+		q.deviceID, ok = s.String()
+	case "secureSessionResponse":
+		q.proof, ok = s.String()
+	case "secureSessionSkipped":
+		q.skipped, ok = s.String()
+	case "url":
+		q.url, ok = s.String()
+	case "method":
+		q.method, ok = readName(s)
+	case "bound":
+		q.bound, ok = readBool(s)
 	case "token":
 		q.token, ok = s.String()
 	case "user":
@@ -127,11 +143,18 @@ func readSeconds(s *strictjson.Scanner) (time.Duration, bool) {
 		(err == nil && n >= 0 && n <= maxSeconds || s.Fail("must be a number of seconds, from 0 to "+strconv.Itoa(maxSeconds)))
 }
 
+func (q *appRequest) realm() rules.Realm {
+	return rules.Realm{Audience: q.audience, Cookie: q.cookieName}.Or(q.gateway.realm)
+}
+
 // browser returns the browser's request, as far as the client reads it.
 func (q *appRequest) browser() *http.Request {
 	r := q.r.WithContext(q.r.Context())
-	r.Header = http.Header{}
-	for _, line := range [][2]string{{"Cookie", q.cookie}, {"Authorization", q.authorization}, {"User-Agent", q.userAgent}} {
+	r.Header, r.RequestURI = http.Header{}, headerBytes(q.url)
+	for _, line := range [][2]string{
+		{"Cookie", q.cookie}, {"Authorization", q.authorization}, {"User-Agent", q.userAgent},
+		{"Sec-Secure-Session-Id", q.deviceID}, {"Secure-Session-Response", q.proof}, {"Secure-Session-Skipped", q.skipped},
+	} {
 		if line[1] != "" {
 			r.Header[line[0]] = []string{headerBytes(line[1])}
 		}

@@ -41,7 +41,8 @@ func (g *Gateway) serveAuth(w http.ResponseWriter, r *http.Request, page string)
 	}
 	kq = g.cfg.guardOf(kq, g.cfg.mayHaveGrace(r, d.Grace))
 	admit := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { g.admit(w, r, kq, set, &d) })
-	w = &authWriter{w, &d, g.metrics}
+	uri := g.cfg.URLFrom.uri(r, page)
+	w, r = &authWriter{w, &d, g.metrics, uri}, forGuard(r, uri)
 	if d.Access == rules.Optional {
 		kq.Optional(admit).ServeHTTP(w, r)
 	} else {
@@ -56,6 +57,9 @@ func (g *Gateway) decide(set *rules.Set, r *http.Request, page string) (d rules.
 	method, err := g.cfg.MethodFrom.method(r)
 	if err != nil {
 		return d, err
+	}
+	if g.cfg.isForBinding(r, page, method) {
+		return rules.Decision{Access: rules.Public}, nil
 	}
 	var targets []rules.Target
 	if len(set.Rules) > 0 {

@@ -44,16 +44,17 @@ type Command struct {
 	Refresh       bool `help:"Use refresh tokens to get new access tokens: for cookies at /auth, and for other callers at /token. Needs the role refresher."`
 	PublicRefresh bool `help:"Turn on --refresh, and let /token and /revoke accept users' tokens without the password in --secret-file."`
 
+	BindFlag
 	GraceFlag
 
-	RetryableTokenErrors bool `help:"At /token, respond to the gateway's own faults with 503, and send the JSON field error only with invalid_grant. Mobile OAuth libraries take other errors for a logout."`
+	RetryableTokenErrors bool `help:"At /token, respond to the gateway's own faults with 503, and send the JSON field error only with invalid_grant and use_dpop_nonce. Mobile OAuth libraries take other errors for a logout."`
 
 	MaxWatches     int  `default:"10000" placeholder:"N" help:"How many requests to /watch can be open at the same time."`
 	MaxConnections int  `min:"8" placeholder:"N" help:"How many other connections can be open. Default: what the memory limit allows, up to 16384."`
 	MaxCached      *int `placeholder:"N" help:"How many verified tokens are cached. With 0, nodes verify every token. Default: what the memory limit allows, up to 640000."`
 
 	SecretFile  string `placeholder:"FILE" help:"A file with the password that callers of /introspect, /revoke and /token must send. Without it, these endpoints are off, except as --public-refresh allows."`
-	OAuthIssuer string `name:"oauth-issuer" placeholder:"URL" help:"The gateway's URL in its OAuth metadata, if callers reach it through a proxy."`
+	OAuthIssuer string `name:"oauth-issuer" placeholder:"URL" help:"The gateway's URL in its OAuth metadata and in DPoP proofs, if callers reach it through a proxy."`
 	Region      string `placeholder:"NAME" help:"The gateway's region. Nodes there are preferred."`
 
 	cli.Cluster
@@ -194,7 +195,7 @@ func (c *Command) Run(ctx context.Context, s *cli.Session) error {
 	defer gcpolicy.Start(log)()
 	most := c.fitLimits(log)
 	cfg := c.Config()
-	cfg.MaxKept, cfg.Grace = most.cached, c.Grace
+	cfg.MaxKept, cfg.Grace, cfg.BindSessions = most.cached, c.Grace, c.BindSessions
 	cfg.Region, cfg.Audience, cfg.CookieName = c.Region, c.Audience, c.CookieName
 	cfg.CookieDomain, cfg.CookiePath, cfg.CookieSameSite = c.CookieDomain, c.CookiePath, sameSiteModes[c.CookieSameSite]
 	g, err := New(Config{

@@ -33,10 +33,14 @@ type authWriter struct {
 	http.ResponseWriter
 	decision *rules.Decision
 	metrics  *metrics
+	// uri is the path and query of the client's request.
+	uri string
 }
 
 func (w *authWriter) WriteHeader(status int) {
-	if status != http.StatusUnauthorized || hasRefreshed(w.Header()) { // another 401 only deletes the access cookie
+	if status == http.StatusTemporaryRedirect { // whose only cookie makes the browser refresh
+		status = checkRedirect(w.Header(), w.uri)
+	} else if status != http.StatusUnauthorized || hasRefreshed(w.Header()) { // another 401 only deletes the access cookie
 		w.arrangeCookies(status == http.StatusOK)
 	}
 	w.ResponseWriter.WriteHeader(status)

@@ -1,6 +1,6 @@
 // Package gateway tells proxies and frameworks whether a request has a valid token. It serves the sub-requests of
-// proxies, CORS preflights, watches, OAuth 2.0 refresh, introspection and revocation, and the application API. It is a
-// client of the cluster, and usually verifies tokens from its cache. docs/reference/gateway.md is for users.
+// proxies, CORS preflights, watches, bound browsers, OAuth 2.0 refresh, introspection and revocation, and the application
+// API. It is a client of the cluster, and usually verifies tokens from its cache. docs/reference/gateway.md is for users.
 package gateway
 
 import (
@@ -41,7 +41,7 @@ type Config struct {
 	RetryableTokenErrors bool
 	// MaxWatches limits the open requests to /watch.
 	MaxWatches int
-	// OAuthIssuer is the gateway's URL in the OAuth metadata; by default the one that the caller used.
+	// OAuthIssuer is the gateway's URL in the OAuth metadata and in DPoP proofs; by default the one that the caller used.
 	OAuthIssuer string
 	// AnyHost serves probes and OAuth under every host name, which gives up the protection from DNS rebinding.
 	AnyHost bool
@@ -136,6 +136,9 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request) string {
 	case path == "/watch":
 		g.serveWatch(w, r)
 		return path
+	case bindingEndpoint(path) != "":
+		g.serveBinding(w, r, bindingEndpoint(path), g.realm)
+		return bindingEndpoint(path)
 	case path != "/livez" && !g.isPublic(path) && !g.servesHost(r):
 		http.Error(w, "this endpoint refuses other host names: ask for 127.0.0.1 or localhost", http.StatusForbidden)
 		return "other"

@@ -114,11 +114,14 @@ func TestTheApplicationAsksForGrace(t *testing.T) {
 	if a := r.try("devices", asJSON(fields{"token": token})); a.status != 503 {
 		t.Error(a.text)
 	}
+	for grace, want := range map[bool]string{true: `"refusal":null`, false: `"status":503`} {
+		r.contains(r.call("demand", fields{"token": token, "grace": grace}).text, want)
+	}
 	if a := r.try("authenticate", `{"grace": "yes"}`); a.Error.Field != "grace" {
 		t.Error(a.text)
 	}
 	for line, want := range map[string]bool{
-		"active 1": true, `requests_total{result="served"} 2`: true, `requests_total{result="missed"} 0`: false, "remaining_seconds 0": false,
+		"active 1": true, `requests_total{result="served"} 3`: true, `requests_total{result="missed"} 0`: false, "remaining_seconds 0": false,
 	} {
 		if r.hasMetric("keyquorum_gateway_grace_"+line) != want {
 			t.Errorf("%s: want %t", line, want)

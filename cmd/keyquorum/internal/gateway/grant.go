@@ -33,7 +33,12 @@ func (g *Gateway) grant(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	switch t, err := kq.Refresh(r.Context(), shown); {
+	t, err := g.refresh(r, kq, shown)
+	switch stale, isStale := errors.AsType[*client.NonceError](err); {
+	case isStale:
+		g.askForNonce(w, r, stale.Nonce)
+	case errors.Is(err, client.ErrProof):
+		g.refuseProof(w, r, err)
 	case g.keepsLogins(r) && isForOtherAudience(err): // a wrong --audience would log every device out
 		g.log.warn("grant audience", "a refresh token is for another audience: check --audience", "error", err)
 		g.oauthError(w, r, http.StatusInternalServerError, "server_error",

@@ -18,6 +18,7 @@ import (
 const (
 	resultUser        = "user"
 	resultGuest       = "guest"
+	resultRedirect    = "redirect"
 	resultUnavailable = "unavailable"
 )
 
@@ -70,7 +71,7 @@ func newMetrics(kq *client.Client, watches *watches, own *certs.Source) *metrics
 	for _, last := range []string{eventEnded, eventUnavailable, eventShutdown} {
 		m.watchEnds.WithLabelValues(last)
 	}
-	for _, result := range []string{resultUser, resultGuest, resultUnavailable} {
+	for _, result := range []string{resultUser, resultGuest, resultRedirect, resultUnavailable} {
 		m.authentications.WithLabelValues(result)
 	}
 	for _, status := range []string{"200", "401", "403", "503"} {

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -240,10 +239,9 @@ func (g *Gateway) revokeToken(ctx context.Context, shown string) (*v1.RevokeResp
 
 // describe serves the metadata of RFC 8414, which requires a token endpoint and a response type even without grants.
 func (g *Gateway) describe(w http.ResponseWriter, r *http.Request) {
-	issuer := cmp.Or(g.cfg.OAuthIssuer, "http://"+r.Host)
-	base := strings.TrimRight(issuer, "/")
+	base := g.cfg.endpointURL(r, "")
 	body := map[string]any{
-		"issuer": issuer, "token_endpoint": base + "/token", "revocation_endpoint": base + "/revoke",
+		"issuer": g.cfg.issuer(r), "token_endpoint": base + "/token", "revocation_endpoint": base + "/revoke",
 		"response_types_supported": []string{"none"}, "grant_types_supported": []string{},
 	}
 	var methods []string
@@ -258,6 +256,7 @@ func (g *Gateway) describe(w http.ResponseWriter, r *http.Request) {
 	body["revocation_endpoint_auth_methods_supported"] = methods
 	if g.cfg.Refresh {
 		body["grant_types_supported"], body["token_endpoint_auth_methods_supported"] = []string{refreshGrant}, methods
+		body["dpop_signing_alg_values_supported"] = []string{"ES256", "RS256"}
 	}
 	respond(w, http.StatusOK, body)
 }

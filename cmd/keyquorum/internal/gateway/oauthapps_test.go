@@ -27,6 +27,11 @@ func (r *rig) sibling(changes ...func(*gateway.Config)) *rig {
 	return start(r.TB, "", append(changes, same)...)
 }
 
+// node passes requests to the cluster.
+func (r *rig) node() http.Handler {
+	return httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(r.cluster.Addrs()[0], "http://")})
+}
+
 // forge replaces the end of a token's signature.
 func forge(token string) string { return token[:len(token)-9] + "AAAAAAAA" + token[len(token)-1:] }
 
@@ -53,7 +58,7 @@ func TestForgedAccessTokensEndNothingAndAreScreened(t *testing.T) {
 	const flood = 100
 	r := start(t, "")
 	ada := r.logIn("shop", "ada")
-	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(r.cluster.Addrs()[0], "http://")})
+	node := r.node()
 	var revokes atomic.Int64
 	apps := start(t, "", public, behind(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if strings.HasSuffix(req.URL.Path, "/Revoke") {

@@ -24,7 +24,7 @@ func (g *Gateway) oauthError(w http.ResponseWriter, r *http.Request, status int,
 		body["error_description"] = description
 	}
 	switch {
-	case !g.keepsLogins(r) || code == invalidGrant:
+	case !g.keepsLogins(r) || code == invalidGrant || code == useNonce:
 		body["error"] = code
 	case status == http.StatusForbidden || status == http.StatusInternalServerError: // only an operator can help
 		status = http.StatusServiceUnavailable

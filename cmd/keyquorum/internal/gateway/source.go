@@ -75,6 +75,21 @@ func (s URLSource) target(r *http.Request, page string) (none rules.Target, err 
 	return rules.NewTarget(r.Host, page)
 }
 
+// uri returns the path and query of the client's request; empty if the proxy has sent none. Without a source, the
+// client may have chosen it.
+func (s URLSource) uri(r *http.Request, page string) string {
+	switch {
+	case s == FromOriginalURL:
+		_, rest, _ := strings.Cut(r.Header.Get("X-Original-Url"), "://")
+		return strings.TrimLeftFunc(rest, func(c rune) bool { return c != '/' })
+	case s == FromForwardedURI || page == "":
+		return r.Header.Get("X-Forwarded-Uri")
+	case r.URL.RawQuery != "":
+		return page + "?" + r.URL.RawQuery
+	}
+	return page
+}
+
 // maxGuesses limits the work for one request.
 const maxGuesses = 8
 

@@ -181,7 +181,7 @@ func (c *Start) bootstrap(ctx context.Context, s *cli.Session, dir *startDir, m 
 	if err == nil {
 		err = dir.recordCluster(cluster)
 	}
-	if appErr := dir.serveApp(ctx, c.Grace, c.log); appErr != nil {
+	if appErr := dir.serveApp(ctx, c.AppFlags, c.log); appErr != nil {
 		dir.app.Close() // so that its callers do not wait
 		err = errors.Join(err, appErr)
 	}

@@ -12,7 +12,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/cli"
@@ -33,7 +32,8 @@ type AppFlags struct {
 	AppAPI    bool   `name:"app-api" percall:"" help:"Also serve the application API, which the packages for Python and JavaScript use, and add its variables to app.env. Default: as in the last run, or else off."`
 	AppListen string `percall:"" nonempty:"" placeholder:"ADDRESS" help:"Turn on --app-api, at this loopback address or unix:PATH. Default: as in the last run, or else unix:DIR/app.sock."`
 	NoAppAPI  bool   `name:"no-app-api" percall:"" help:"Stop serving the application API, and remove its variables from app.env."`
-	// Grace is not remembered, so that it never applies unless the command or its environment says so.
+	// These are not remembered, so that they never apply unless the command or its environment says so.
+	gateway.BindFlag
 	gateway.GraceFlag
 }
 
@@ -103,7 +103,7 @@ func (d *startDir) withAppVariables(text []byte) ([]byte, error) {
 }
 
 // serveApp serves the application API, if it is chosen, as a client with the credential in app.env.
-func (d *startDir) serveApp(ctx context.Context, grace time.Duration, log *slog.Logger) error {
+func (d *startDir) serveApp(ctx context.Context, f AppFlags, log *slog.Logger) error {
 	if d.app == nil {
 		return nil
 	}
@@ -114,7 +114,8 @@ func (d *startDir) serveApp(ctx context.Context, grace time.Duration, log *slog.
 	token := variable(text, credentialVariable)
 	d.appToken.Store(&token)
 	return d.app.Serve(ctx, client.Config{
-		Addrs: []string{variable(text, addrVariable)}, CAFile: variable(text, caVariable), APIToken: token, Grace: grace,
+		Addrs: []string{variable(text, addrVariable)}, CAFile: variable(text, caVariable), APIToken: token,
+		Grace: f.Grace, BindSessions: f.BindSessions,
 	}, secret, log)
 }
 

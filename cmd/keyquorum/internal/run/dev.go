@@ -30,6 +30,7 @@ type Dev struct {
 
 	Listen    string `form:"hostport" default:"127.0.0.1:7400" placeholder:"HOST:PORT" help:"The loopback address to listen at. Port 0 picks a free port."`
 	AppListen string `percall:"" placeholder:"ADDRESS" help:"The loopback address of the application API, or unix:PATH. Default: port 7404 beside a node at 7400, or else a free port."`
+	gateway.BindFlag
 	gateway.GraceFlag
 }
 
@@ -97,7 +98,8 @@ func (c *Dev) foundAndShow(ctx context.Context, s *cli.Session, n *node.Node, ur
 	if err := AwaitReady(ctx, n); err != nil {
 		return err
 	}
-	if err := app.Serve(ctx, client.Config{Addrs: []string{url}, Grace: c.Grace}, []byte(secret), s.Logger()); err != nil {
+	cfg := client.Config{Addrs: []string{url}, Grace: c.Grace, BindSessions: c.BindSessions}
+	if err := app.Serve(ctx, cfg, []byte(secret), s.Logger()); err != nil {
 		return err
 	}
 	own := cli.Connection{Addr: []string{url}, Timeout: time.Minute} // there is no other node to ask instead

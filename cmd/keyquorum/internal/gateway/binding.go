@@ -1,0 +1,87 @@
+package gateway
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
+)
+
+// BindFlag is --bind-sessions, for each command that serves /auth or the application API.
+type BindFlag struct {
+	BindSessions bool `help:"Bind new sessions to the device, in browsers that support it, so that copied cookies soon stop working. Update all gateways, proxy configurations and packages first."`
+}
+
+// The paths at which browsers register a key and refresh with it, below the cookie's path.
+const (
+	registerPath = client.BindingPath + "register"
+	refreshPath  = client.BindingPath + "refresh"
+)
+
+// bindingEndpoint returns registerPath or refreshPath if path ends in it, and otherwise "". What precedes it does not
+// matter, as a proxy may have added or removed a prefix.
+func bindingEndpoint(path string) string {
+	for _, endpoint := range [...]string{registerPath, refreshPath} {
+		if strings.HasSuffix(path, endpoint) {
+			return endpoint
+		}
+	}
+	return ""
+}
+
+// serveBinding passes a browser's request for an endpoint to the client of the cookie that its query names, or else to
+// that of realm.
+func (g *Gateway) serveBinding(w http.ResponseWriter, r *http.Request, endpoint string, realm rules.Realm) {
+	realm.Cookie = cmp.Or(r.URL.Query().Get("cookie"), realm.Cookie)
+	kq, err := g.clients.get(realm)
+	if err != nil { // a 4xx would end the binding
+		g.refuse(w, r, http.StatusServiceUnavailable, err)
+		return
+	}
+	r = r.WithContext(r.Context())
+	r.URL = &url.URL{Path: endpoint}
+	kq.ServeBinding(http.NotFoundHandler()).ServeHTTP(w, r)
+}
+
+// isForBinding reports whether the client's request, which the proxy describes in r, is a browser's registration or
+// refresh. That opens a page, so only the exact path counts, and only from a source that clients cannot set.
+func (c *Config) isForBinding(r *http.Request, page, method string) bool {
+	if c.URLFrom == "" || !strings.Contains(c.URLFrom.uri(r, page), client.BindingPath) {
+		return false
+	}
+	target, err := c.URLFrom.target(r, page)
+	endpoint := bindingEndpoint(target.Path)
+	if err != nil || endpoint == "" || target.Path != strings.TrimSuffix(c.Client.CookiePath, "/")+endpoint {
+		return false
+	}
+	all, err := withMethods([]rules.Target{target}, cmp.Or(method, http.MethodPost), r.Header)
+	return err == nil && !slices.ContainsFunc(all, func(t rules.Target) bool { return t.Method != http.MethodPost })
+}
+
+// checkRedirect returns the status for a guard's 307, which leads to uri, the browser's path and query. If these are
+// unknown, it is a 401, which still deletes the cookie, so that the browser's next request works.
+func checkRedirect(header http.Header, uri string) int {
+	if _, err := url.ParseRequestURI(uri); err == nil {
+		return http.StatusTemporaryRedirect
+	}
+	header.Del("Location")
+	header.Set("WWW-Authenticate", `Bearer error="invalid_token"`)
+	return http.StatusUnauthorized
+}
+
+// forGuard returns the proxy's request as a guard must see it. uri is the path and query of the client's request.
+func forGuard(r *http.Request, uri string) *http.Request {
+	r = r.WithContext(r.Context())
+	r.RequestURI = uri
+	if strings.Contains(r.URL.Path, client.BindingPath) { // the guard could serve it, and its 200 would admit the request
+		r.URL = &url.URL{Path: "/auth"}
+	}
+	if uri == "" { // a read can be redirected although its cookie is valid
+		r.Method = http.MethodPost
+	}
+	return r
+}
