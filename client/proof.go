@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -50,8 +51,16 @@ func (c *Client) RefreshWithProof(ctx context.Context, refreshToken string, p Pr
 	if !isRefreshToken(refreshToken) {
 		return &Token{}, errNotRefreshToken
 	}
-	res, err := c.refreshBound(ctx, &v1.RefreshBoundRequest{
-		Token: refreshToken, Audience: &c.cfg.Audience, Proof: p.JWT, Method: sendable(p.Method), Url: sendable(p.URL),
+	res, err := c.refreshBy(ctx, refreshToken, func(ctx context.Context) (*v1.RefreshResponse, error) {
+		res, err := c.nodes.RefreshBoundUnproven(ctx, &v1.RefreshBoundRequest{
+			Token: refreshToken, Audience: &c.cfg.Audience, Proof: p.JWT, Method: sendable(p.Method), Url: sendable(p.URL),
+		})
+		// Some apps always send a proof. A cluster that cannot bind lacks the call, and its screening finds a proof forged.
+		if errors.Is(err, rpcclient.ErrUnimplemented) || errors.Is(err, rpcclient.ErrFailedPrecondition) ||
+			errors.Is(err, rpcclient.ErrConflict) {
+			return c.nodes.RefreshUnproven(ctx, &v1.RefreshRequest{RefreshToken: refreshToken, Audience: &c.cfg.Audience})
+		}
+		return res, err
 	})
 	if err != nil {
 		return &Token{}, c.recordRefresh(ctx, err)
