@@ -296,6 +296,7 @@ var kinds = []struct{ text, check string }{
 	{"P10: ", "P10"},
 	{"P11: ", "P11"},
 	{"P12: ", "P12"},
+	{"P13: ", "P13"},
 	{"finished a snapshot", "snapshots out of order"},
 	{"differ", "states differ"},
 	{"ended by itself", "a member ended"},

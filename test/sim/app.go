@@ -89,7 +89,7 @@ func (a *app) start() {
 	rate := 0.9 + 0.2*a.rng.Float64()
 	var hosts []string
 	streams := a.host == "app-1" && a.world.seed%4 == 0
-	cfg := client.Config{Grace: a.grace, Refuse: judge.Refuse, WrapTransport: func(http.RoundTripper) http.RoundTripper {
+	cfg := client.Config{Grace: a.grace, BindSessions: true, Refuse: judge.Refuse, WrapTransport: func(http.RoundTripper) http.RoundTripper {
 		rng := rand.New(rand.NewPCG(a.rng.Uint64(), 0))
 		network := &answers{app: a, front: &p.front, hosts: hosts, next: p.transport, rate: rate, rng: rng}
 		if streams { // its verdicts have no headers, so they are judged like those from memory
@@ -248,7 +248,7 @@ func (t *answers) exchange(r *http.Request) (*http.Response, error) {
 		r.Host = r.URL.Host
 	}
 	r.Header.Del("Accept-Encoding")
-	res, err := t.next.RoundTrip(r)
+	res, err := t.app.world.overhear(r, t.next).RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}

@@ -58,7 +58,10 @@ type greed struct {
 	refused atomic.Int64
 	// bystander is the session of another user.
 	bystander *device
-	calls     sync.WaitGroup
+	// app has a bound session, and spent is a proof of it that has been used; both are nil in older formats.
+	app   *boundDevice
+	spent *v1.RefreshBoundRequest
+	calls sync.WaitGroup
 }
 
 // greedy has one user refresh in a loop, log in 20 times a second while being demoted, and send made-up tokens in another
@@ -78,6 +81,9 @@ func (w *World) greedy(s Step) string {
 	g.every(15*time.Millisecond, g.refreshInLoop)
 	g.every(50*time.Millisecond, func(ctx context.Context, i int) { g.logIn(ctx, g.members, fmt.Sprint("login-", i)) })
 	g.every(30*time.Millisecond, g.sendMadeUp)
+	if g.app != nil {
+		g.every(50*time.Millisecond, g.sendBadProofs)
+	}
 	g.every(400*time.Millisecond, g.standBy)
 	w.sleep(s.For / 8)
 	g.demote()
@@ -112,6 +118,10 @@ func (g *greed) prepare() bool {
 		}
 	}
 	g.bystander = account{w, "bystander"}.logIn(ctx, g.members, "phone")
+	app := &boundApp{boundDevice: w.newBoundDevice("bystander", true, time.Now().Add(promptly))}
+	if app.logIn() && app.prove(ctx, w.member(leaderTarget)) {
+		g.app, g.spent = app.boundDevice, app.stolen().proofs[0]
+	}
 	return g.bystander != nil && len(g.loops) > 0
 }
 
@@ -155,10 +165,21 @@ func (g *greed) sendMadeUp(ctx context.Context, i int) {
 	}
 }
 
+// sendBadProofs sends the app's refresh token with a spent proof, with a wrong one and with none. Each kind exceeds the budget.
+func (g *greed) sendBadProofs(ctx context.Context, _ int) {
+	leader := g.world.member(leaderTarget)
+	_ = g.app.refreshAt(ctx, leader, "a spent proof", g.spent)
+	_ = g.app.refreshAt(ctx, leader, "the thief's own proof", g.app.request(thiefKey, g.app.challengeAt(ctx, leader)))
+	g.app.refreshPlainlyAt(ctx, leader, g.spent.GetToken())
+}
+
 // standBy makes the calls of other users.
 func (g *greed) standBy(ctx context.Context, i int) {
 	if outcome := (account{g.world, "bystander"}).refresh(ctx, g.members, g.bystander); outcome != judge.OK && g.alone {
 		g.world.violation("greed: the outcome of another user's refresh is %q", outcome)
+	}
+	if g.app != nil && !g.app.prove(ctx, g.world.member(leaderTarget)) && g.alone {
+		g.world.violation("greed: the owner of a bound session cannot refresh")
 	}
 	user := fmt.Sprint("passer-by-", i)
 	login, err := g.members.Login(ctx, &v1.LoginRequest{User: user})

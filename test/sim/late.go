@@ -40,6 +40,8 @@ func (w *World) arrive(ctx context.Context, req proto.Message, deliver delivery)
 		user := userOf(req)
 		if i := slices.IndexFunc(w.books, func(b *book) bool { return b.user == user }); i >= 0 {
 			w.lateWorker(w.books[i]).repeat(ctx, service{late: deliver}, req)
+		} else if d := w.deviceOf(req); d != nil {
+			d.arriveLate(ctx, req, deliver)
 		} else {
 			w.checkStillEnded(ctx, user, req, deliver)
 		}

@@ -19,6 +19,7 @@ var (
 // lateWrites has the writes that arrive late, and the routes by which they must.
 var lateWrites = map[string][]sim.Route{
 	"Issue": everyRoute, "Login": everyRoute, "Refresh": everyRoute, "Adopt": everyRoute,
+	"Register": everyRoute, "RefreshBound": everyRoute,
 	"Revoke": unstreamed, "RevokeOthers": unstreamed, "Rotate": unstreamed, "SetClaims": unstreamed, "UpdateSettings": unstreamed,
 	"NextOrder": plain, "NextForLogin": plain, "Remove": plain, "TransferLeadership": plain,
 	"RevokeEverybody": forwarded, "Upgrade": forwarded, "CreateAPIToken": forwarded, "RevokeAPIToken": forwarded,

@@ -75,6 +75,8 @@ type Report struct {
 	Finality map[string]int
 	// Front counts the early refreshes and the idle times of the application with grace.
 	Front FrontCounts
+	// Binding counts what devices with keys and their thieves have done.
+	Binding BindingCounts
 	// Late counts the late calls that a node has answered.
 	Late map[Delivery]int
 
@@ -147,6 +149,7 @@ func (w *World) judgeHistory(r *Report) {
 	}
 	w.checkLogins(r, browsers.Revocations(history))
 	w.checkThieves(r)
+	w.checkBindings(r)
 }
 
 // bubble runs f under virtual time. If goroutines are left at the end, synctest panics; bubble recovers and returns that value,
@@ -283,6 +286,8 @@ func (w *World) runFaults(lib *rpcclient.Client) {
 		busy.Go(func() { w.changeRoles(ada, until) })
 		busy.Go(func() { w.readRoles(ada, until) })
 		busy.Go(func() { w.changeMaxTTL(until) })
+		busy.Go(func() { w.useBoundDevices(false, until) })
+		busy.Go(func() { w.useBoundDevices(true, until) })
 	}
 	for _, b := range w.browsers {
 		busy.Go(func() { b.Run(context.Background(), until, 4*time.Second) })
@@ -318,6 +323,7 @@ func (w *World) checkHealed() {
 		return
 	}
 	w.finalReads()
+	w.checkKeptDevices()
 	for range 200 {
 		if w.compare() {
 			if !w.lossy.Load() {

@@ -26,7 +26,7 @@ var total struct {
 	remembered                           int
 	simulated, watched                   time.Duration
 	bit, tried                           map[sim.Fault]int
-	outcomes, finality                   map[string]int
+	outcomes, finality, binding          map[string]int
 	browsers                             browsers.Counts
 	late                                 map[sim.Delivery]int
 	grace                                judge.GraceCounts
@@ -37,6 +37,7 @@ var total struct {
 func TestMain(m *testing.M) {
 	total.bit, total.tried, total.outcomes = make(map[sim.Fault]int), make(map[sim.Fault]int), make(map[string]int)
 	total.finality, total.late = make(map[string]int), make(map[sim.Delivery]int)
+	total.binding = make(map[string]int)
 	debug.SetGCPercent(400) // the worlds are small and short-lived
 	flag.Var(&chosen, "seeds", "the seeds to run, such as 17 or 100-200, in place of those of the level")
 	code := testkit.Search(m)
@@ -46,6 +47,7 @@ func TestMain(m *testing.M) {
 		}
 		fmt.Println(total.outcomes)
 		fmt.Printf("browsers: %+v; checks of finality: %v\n", total.browsers, total.finality)
+		fmt.Println("bound sessions:", total.binding)
 		fmt.Println("late calls:", total.late)
 		fmt.Printf("grace: %+v; the front: %+v\n", total.grace, total.front)
 		fmt.Printf("P5 was looked at for %.2f hours\n", total.watched.Hours())
@@ -84,7 +86,7 @@ func lacking() (short []string) {
 	if hours := total.simulated.Hours(); total.watched.Hours() < watchedPerHour*hours {
 		short = append(short, fmt.Sprintf("FAIL: P5 was looked at for %.2f of %.2f hours", total.watched.Hours(), hours))
 	}
-	short = slices.Concat(short, lackingLogins(), lackingGrace())
+	short = slices.Concat(short, lackingLogins(), lackingGrace(), lackingBinding())
 	if total.seeds < seedsForEachFault {
 		return short
 	}
@@ -110,6 +112,19 @@ func lackingLogins() []string {
 	})
 }
 
+// lackingBinding is lacking for P13.
+func lackingBinding() []string {
+	var all []minimum
+	for event, per100 := range map[string]int{
+		"tokens for the browser's proof": 200, "tokens for the app's proof": 500, "tokens for the thief's copy of a proof": 150,
+		"thefts": 5000, "proofs that were held back": 40, "failed registrations": 40, "skipped refreshes": 100, "redirects": 20,
+		"logouts": 40,
+	} {
+		all = append(all, minimum{event + " of bound sessions", total.binding[event], per100})
+	}
+	return below(all)
+}
+
 func add(r sim.Report) {
 	total.Lock()
 	defer total.Unlock()
@@ -125,6 +140,9 @@ func add(r sim.Report) {
 	total.front.Add(r.Front)
 	for call, n := range r.Finality {
 		total.finality[call] += n
+	}
+	for event, n := range r.Binding {
+		total.binding[event] += n
 	}
 	for kind, n := range r.Late {
 		total.late[kind] += n

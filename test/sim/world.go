@@ -44,6 +44,7 @@ type World struct {
 	books           []*book
 	apps            []*app
 	browsers        []*browsers.Browser
+	bindings        bindings
 	// streams is a client with call streams. Its attempts are not counted, so its calls are not in history.
 	streams *rpcclient.Client
 	began   time.Time
@@ -96,7 +97,8 @@ func newWorld(seed uint64, opts Options, keyring *seal.Keyring) *World {
 		seed: seed, opts: opts, net: memnet.New(), injector: &injector{wires: make(map[raft.ServerID]*wire)},
 		keyring: keyring, log: quiet, history: new(judge.History), values: new(judge.History), began: time.Now(), ending: make(chan struct{}),
 		bites: make(map[Fault]int), tried: make(map[Fault]int), finality: make(map[string]int), ended: make(map[string]ended),
-		timely: timely{Clocks: judge.Clocks{Every: lookEvery}, lives: make(map[string]*life)},
+		bindings: bindings{devices: make(map[string]*boundDevice), counts: make(BindingCounts)},
+		timely:   timely{Clocks: judge.Clocks{Every: lookEvery}, lives: make(map[string]*life)},
 	}
 	if opts.Logger != nil {
 		w.log = opts.Logger
