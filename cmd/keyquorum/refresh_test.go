@@ -144,6 +144,8 @@ func TestUnclearRequestsAboutSessionsAreNotSent(t *testing.T) {
 	sh := at(t, nobody())
 	for line, told := range map[string]string{
 		"issue ada --max 7d":                                 "add --refresh",
+		"issue ada --dpop-jkt a":                             "--dpop-jkt: applies only",
+		"issue ada --refresh --dpop-jkt=":                    "must not be empty",
 		"revoke ada --except=":                               "--except-unnamed",
 		"revoke ada --except a --except b":                   "only one",
 		"revoke ada --except a --session b":                  "leave out --session",

@@ -5,6 +5,7 @@
 // requests to a cluster embeds Cluster. The fields have these tags besides kong's:
 //
 //   - nonempty: an empty value, such as that of an unset shell variable, is refused.
+//   - dashed: the value may begin with a dash, as base64url can.
 //   - percall: only the command line can set the flag, not the environment or the settings file.
 //   - oneof: the accepted values, comma-separated.
 //   - form: the format of a text: "node" for a node's address, "hostport", "host", or "bytes" for a size.

@@ -134,6 +134,8 @@ func advice(e *rpcclient.Error) string {
 		return "authenticate with --tls-cert and --tls-key, or with --api-token-file"
 	case rpcclient.ErrConflict:
 		return rpcspec.Named(e.Op).Advice.Conflict
+	case rpcclient.ErrNoProof:
+		return `refresh on the device that has the key; the session goes on, and "keyquorum revoke --stdin" ends it`
 	case rpcclient.ErrInternal:
 		if e.RequestID == "" {
 			return "check that --addr names a Keyquorum node, or try another node"

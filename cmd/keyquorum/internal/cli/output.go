@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/keyquorum/keyquorum/internal/compat/oldapi"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // Printer writes to one of the standard streams, in colour if that is a terminal, and remembers the first error.
@@ -242,6 +243,14 @@ func Stamp(t *timestamppb.Timestamp) string {
 		return ""
 	}
 	return Time(t.AsTime())
+}
+
+// Binding returns "registered" or "bound"; "" for a session without a device's key.
+func Binding(s *v1.Session) string {
+	if s.GetBinding() == v1.Session_UNBOUND {
+		return ""
+	}
+	return strings.ToLower(s.GetBinding().String())
 }
 
 // Terminal reports whether p writes to a terminal, which binary output would garble.

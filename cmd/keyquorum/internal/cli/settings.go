@@ -240,6 +240,9 @@ func pop(d *kong.DecodeContext, target reflect.Value) (v given, ok bool) {
 			return v, true
 		}
 	}
+	if d.Value.Tag.Has("dashed") && d.Scan.Peek().Type == kong.UntypedToken {
+		d.Scan.PushTyped(d.Scan.Pop().Value, kong.FlagValueToken)
+	}
 	token, err := d.Scan.PopValue("value")
 	if err != nil {
 		return v, false

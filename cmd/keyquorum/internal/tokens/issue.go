@@ -25,15 +25,19 @@ type Issue struct {
 	Refresh bool           `percall:"" help:"Also print a refresh token, on a second line. An existing session with the same id is replaced. Without --session, the session gets a random id."`
 	Idle    *time.Duration `percall:"" min:"1s" placeholder:"7d" help:"With --refresh: end the session this long after its last refresh. Default: no such limit."`
 	Max     *time.Duration `percall:"" min:"1s" placeholder:"30d" help:"With --refresh: end the session this long after the login. Default: the cluster's setting max-session."`
+	DPoPJKT *string        `name:"dpop-jkt" percall:"" nonempty:"" dashed:"" placeholder:"THUMBPRINT" help:"With --refresh: bind the session to the key with this JWK SHA-256 thumbprint, in base64url. It then refreshes only with a DPoP proof by that key."`
 
 	cli.Cluster
 }
 
-func (c *Issue) Check() []string {
+func (c *Issue) Check() (faults []string) {
 	if !c.Refresh && (c.Idle != nil || c.Max != nil) {
-		return []string{"--idle and --max: apply only to a session with a refresh token: add --refresh, or use --ttl"}
+		faults = append(faults, "--idle and --max: apply only to a session with a refresh token: add --refresh, or use --ttl")
 	}
-	return nil
+	if !c.Refresh && c.DPoPJKT != nil {
+		faults = append(faults, "--dpop-jkt: applies only to a session with a refresh token: add --refresh")
+	}
+	return faults
 }
 
 func (c *Issue) Run(ctx context.Context, s *cli.Session) error {
@@ -60,7 +64,7 @@ func (c *Issue) Run(ctx context.Context, s *cli.Session) error {
 func (c *Issue) login(ctx context.Context, s *cli.Session, claims *structpb.Struct) error {
 	res, err := c.Client.Login(ctx, &v1.LoginRequest{
 		User: c.User, Session: c.Session, Audience: c.Audience, Claims: claims, Ttl: cli.WireDuration(c.TTL),
-		Label: c.Label, Idle: cli.WireDuration(c.Idle), Max: cli.WireDuration(c.Max),
+		Label: c.Label, Idle: cli.WireDuration(c.Idle), Max: cli.WireDuration(c.Max), DpopJkt: c.DPoPJKT,
 	})
 	for _, warning := range res.GetWarnings() {
 		s.Warnf("%s", warning)

@@ -33,14 +33,18 @@ func (c *Sessions) Run(ctx context.Context, s *cli.Session) error {
 	}
 }
 
-// sessionTable prints pages of sessions. Its last two columns begin with the first page that needs them.
+// sessionTable prints pages of sessions. The columns after EXPIRES begin with the first page that needs them.
+// New columns go last, since scripts count them.
 type sessionTable struct{ columns int }
 
 func (t *sessionTable) print(out *cli.Printer, sessions []*v1.Session) {
 	header := []string{"USER", "SESSION", "STARTED", "RENEWED", "EXPIRES"}
-	if slices.ContainsFunc(sessions, func(s *v1.Session) bool {
+	switch {
+	case slices.ContainsFunc(sessions, func(s *v1.Session) bool { return cli.Binding(s) != "" }):
+		header = append(header, "REFRESH-BY", "LABEL", "BINDING")
+	case slices.ContainsFunc(sessions, func(s *v1.Session) bool {
 		return s.GetRefreshExpiresAt() != nil || s.GetLabel() != ""
-	}) {
+	}):
 		header = append(header, "REFRESH-BY", "LABEL")
 	}
 	if len(header) <= t.columns {
@@ -55,7 +59,7 @@ func (t *sessionTable) print(out *cli.Printer, sessions []*v1.Session) {
 		}
 		row := []string{
 			s.GetUser(), s.GetSession(), cli.Stamp(s.GetStartedAt()), cli.Stamp(s.GetRenewedAt()), expires,
-			cli.Stamp(s.GetRefreshExpiresAt()), s.GetLabel(),
+			cli.Stamp(s.GetRefreshExpiresAt()), s.GetLabel(), cli.Binding(s),
 		}
 		rows = append(rows, row[:t.columns])
 	}

@@ -59,9 +59,15 @@ func printVerdict(out *cli.Printer, res *v1.VerifyResponse, claims string, heade
 		out.Printf("%s: %s (%s)\n", out.Paint(cli.Red, "invalid"), res.GetReason().String(),
 			cmp.Or(reasons[res.GetReason()], "a reason that this version does not know"))
 	}
+	binding := ""
+	if res.GetBound() {
+		binding = "bound"
+	}
 	out.Fields(cli.Fields{
 		{"user", res.GetUser()},
 		{"session", res.GetSession()},
+		{"logged in", cli.Stamp(res.GetLoggedInAt())},
+		{"binding", binding},
 		{"key", res.GetKeyId()},
 		{"issued", cli.Stamp(res.GetIssuedAt())},
 		{"expires", cli.Stamp(res.GetExpiresAt())},
