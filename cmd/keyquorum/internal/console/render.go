@@ -21,7 +21,7 @@ var web embed.FS
 // templates are parsed on first use, so that other commands do not pay for it.
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
-		"exact": cli.Exact, "number": number,
+		"exact": cli.Exact, "number": number, "binding": cli.Binding,
 	}).ParseFS(web, "web/*.html"))
 })
 

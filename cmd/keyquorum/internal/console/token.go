@@ -45,6 +45,9 @@ type tokenPage struct {
 	Claims          string
 	// Label is that of its session, if that still exists.
 	Label string
+	// LoggedIn and Bound are what a node says of its session.
+	LoggedIn *moment
+	Bound    bool
 	// Ends has the audit records that may have ended the token's key.
 	Ends *records
 }
@@ -94,8 +97,12 @@ func (p *tokenPage) explainRefresh(v *visit, refresh token.Refresh) {
 		same := d.SecretId == nil || d.GetSecretId() == refresh.SecretID // older nodes do not tell
 		return same && d.GetSession().GetSession() == p.Session && d.GetSession().GetRefreshExpiresAt() != nil
 	}); i >= 0 {
-		p.Label = all[i].GetSession().GetLabel()
-		p.Why += " A session with its id exists, and can refresh."
+		p.Label, p.Bound = all[i].GetSession().GetLabel(), all[i].GetSession().GetBinding() == v1.Session_BOUND
+		if p.Bound {
+			p.Why += " A session with its id exists, and refreshes only with a signature by its device's key."
+		} else {
+			p.Why += " A session with its id exists, and can refresh."
+		}
 		return
 	}
 	p.Verdict, p.Level, p.Why = "Invalid", Bad, "It is a refresh token whose session has ended, or never existed here."
@@ -135,6 +142,7 @@ func (p *tokenPage) verify(v *visit, raw, audience string) {
 		return
 	}
 	p.Stale, p.Why = stale, p.why(res.GetReason())
+	p.LoggedIn, p.Bound = momentOf(res.GetLoggedInAt(), v.cluster.now()), res.GetBound()
 	switch {
 	case !res.GetValid():
 		p.Verdict, p.Level, p.Reason = "Invalid", Bad, res.GetReason().String()
