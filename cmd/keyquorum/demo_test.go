@@ -24,6 +24,8 @@ func TestTheDemoPrintsAllItsSteps(t *testing.T) {
 		"Three nodes, one cluster", "log in", "verifies, from its own memory", "rotates her key", "revoke",
 		"The leader is killed", "comes back", "advances the nodes' clocks", "thief's access token: refused",
 		"refused, SIGNATURE_INVALID", "refused, EXPIRED", "refused, KEY_NOT_FOUND", "works again after",
+		"The refresh token: refused", "The laptop's proof again: refused", "A proof by another key: refused",
+		"The copied access token: refused, EXPIRED", "The laptop's next token: valid",
 	} {
 		if !strings.Contains(out.String(), evidence) {
 			t.Errorf("the output does not have %q", evidence)

@@ -79,6 +79,7 @@ func (d *Demo) Run(ctx context.Context, s *cli.Session) (err error) {
 		{"The killed node comes back", d.comeBack},
 		{"The quorum is lost, and grace keeps a page readable", d.loseQuorum},
 		{"A copied refresh token is detected", d.copyRefreshToken},
+		{"A copy of a login that is bound to a device is refused", d.copyBoundLogin},
 	} {
 		s.Out.Printf("\n%s\n", s.Out.Paint(cli.Bold, fmt.Sprintf("%d. %s", i+1, chapter.title)))
 		if err := chapter.run(ctx); err != nil || s.Out.Err() != nil {
