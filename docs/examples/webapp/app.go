@@ -17,6 +17,8 @@ const (
 	maxForm = 4 << 10
 	// A user has to log in again after idleLimit without a visit, and after sessionLimit at the latest.
 	idleLimit, sessionLimit = 14 * 24 * time.Hour, 30 * 24 * time.Hour
+	// recentLogin is how long an admin can change roles before the password is needed again.
+	recentLogin = 5 * time.Minute
 )
 
 // app has no state of its own but the users: sessions are in the browsers' tokens and in the cluster. So all instances have them.
@@ -33,6 +35,7 @@ type app struct {
 func newApp(cfg client.Config, users *users, log *slog.Logger) (*app, error) {
 	a := &app{users: users, log: log, roles: &roles{byUser: map[string]string{"ada": admin, "bob": member}}}
 	cfg.Audience, cfg.Refuse, cfg.Logger = audience, a.refuse, log
+	cfg.BindSessions = true
 	var err error
 	a.kq, err = client.New(cfg)
 	return a, err
@@ -45,21 +48,25 @@ func (a *app) handler() http.Handler {
 	mux.HandleFunc("POST /logout", a.logOut)
 	mux.Handle("GET /{$}", a.kq.Require(http.HandlerFunc(a.home)))
 	mux.Handle("POST /revoke", a.kq.Require(http.HandlerFunc(a.revoke)))
-	mux.Handle("POST /role", a.kq.Require(http.HandlerFunc(a.changeRole)))
+	mux.Handle("POST /role", a.kq.RequireRecent(recentLogin, http.HandlerFunc(a.changeRole)))
 	mux.Handle("GET /events", a.kq.Optional(http.HandlerFunc(a.events)))
 	mux.Handle("GET /events.js", http.FileServerFS(files))
 	mux.Handle("GET /style.css", http.FileServerFS(files))
 	// Browsers send the cookie also with forms of neighbouring sites. Such a form changes nothing here.
 	sameOrigin := http.NewCrossOriginProtection().Handler(mux)
-	return withHeaders(http.MaxBytesHandler(sameOrigin, maxForm))
+	// A browser proves its key also after a link from another site, so those requests are served before that check.
+	return withHeaders(http.MaxBytesHandler(a.kq.ServeBinding(sameOrigin), maxForm))
 }
 
 func (a *app) logInPage(w http.ResponseWriter, r *http.Request) {
-	if client.FromContext(r.Context()) != nil {
+	switch me := client.FromContext(r.Context()); {
+	case me == nil:
+		a.show(w, r, http.StatusOK, "login", logInPage{LoggedOut: r.URL.Query().Has("out")})
+	case r.URL.Query().Has("again"):
+		a.show(w, r, http.StatusOK, "login", logInPage{Name: me.User, Again: true})
+	default:
 		http.Redirect(w, r, "/", http.StatusSeeOther)
-		return
 	}
-	a.show(w, r, http.StatusOK, "login", logInPage{LoggedOut: r.URL.Query().Has("out")})
 }
 
 func (a *app) logIn(w http.ResponseWriter, r *http.Request) {
@@ -117,11 +124,13 @@ func (a *app) finish(w http.ResponseWriter, r *http.Request, what string, err er
 	http.Redirect(w, r, next, http.StatusSeeOther)
 }
 
-// refuse answers requests without a valid token.
+// refuse answers requests without a valid token, or without a recent login.
 func (a *app) refuse(w http.ResponseWriter, r *http.Request, status int, err error) {
 	switch {
 	case status == http.StatusServiceUnavailable: // nobody can say now whether the user is logged in
 		a.fail(w, r, "see whether you are logged in", err)
+	case errors.Is(err, client.ErrLoginNotRecent):
+		http.Redirect(w, r, "/login?again", http.StatusSeeOther)
 	case errors.Is(err, client.ErrInvalidToken), status == http.StatusBadRequest: // 400: cookies of two users
 		http.Redirect(w, r, "/login?out", http.StatusSeeOther)
 	default:

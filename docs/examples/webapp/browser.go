@@ -34,8 +34,8 @@ var (
 )
 
 type logInPage struct {
-	Name             string
-	Wrong, LoggedOut bool
+	Name                    string
+	Wrong, LoggedOut, Again bool
 }
 
 type homePage struct {

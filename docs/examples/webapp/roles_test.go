@@ -7,8 +7,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 func (b *browser) setRole(app, user, role string, want int) {
@@ -48,6 +50,23 @@ func TestARoleChangesAtOnceAtAllInstances(t *testing.T) {
 	ada.setRole(one, "bob", member, http.StatusOK)
 	bob.setRole(other, "ada", member, http.StatusForbidden)
 	bob.mustHaveRole(other, member)
+}
+
+func TestChangingARoleNeedsARecentLogin(t *testing.T) {
+	t.Parallel()
+	cluster := clienttest.New(t)
+	app := start(t, cluster, io.Discard)
+	ada, bob := adaAndBob(t, app)
+	cluster.Advance(recentLogin + time.Minute)
+	ada.setCookie(app, "") // only the nodes' clock has moved, and a refresh tells the application
+	got := ada.do(http.MethodPost, app+"/role", url.Values{"user": {"bob"}, "role": {admin}})
+	testkit.Contains(t, got.body, "enter your password again", `name="name" value="ada"`)
+	bob.mustHaveRole(app, member)
+	ada.mustSee(app, "ada")
+
+	ada.mustLogIn(app, "ada", adasPassword)
+	ada.setRole(app, "bob", admin, http.StatusOK)
+	bob.mustHaveRole(app, admin)
 }
 
 func TestASlowCallDoesNotUndoADemotion(t *testing.T) {
