@@ -18,8 +18,10 @@ import (
 
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/identity"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/seal"
 	"github.com/keyquorum/keyquorum/internal/server"
+	"github.com/keyquorum/keyquorum/internal/softkey"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
@@ -70,6 +72,9 @@ func TestDataDirectoriesOfReleasedFormatsOpenWhole(t *testing.T) {
 				if format >= 2 {
 					checkStoredLogins(t, v)
 					checkRefreshTokens(ctx, t, s, read("refreshable"), read("ended"))
+				}
+				if format >= 3 {
+					checkDevices(ctx, t, s, read("devices"))
 				}
 				if name != "format-1" && name != "format-2" { // these two lack the secrets
 					checkAPITokens(t, v, read("api-tokens"), read("revoked-api-tokens"))
@@ -142,6 +147,39 @@ func checkRefreshTokens(ctx context.Context, t *testing.T, s *server.Server, ref
 		if !strings.Contains(string(claims), `"role":"admin"`) {
 			t.Errorf("refresh token %d gives the claims %s", i+1, claims)
 		}
+	}
+}
+
+// checkDevices checks that the keys are stored, and that bound sessions still need a proof that has not been used.
+func checkDevices(ctx context.Context, t *testing.T, s *server.Server, devices string) {
+	t.Helper()
+	api, err := rpcclient.New([]string{s.RPCAddress})
+	if err != nil || strings.Count(devices, "kqd_") != 4 {
+		t.Fatalf("the archive must have four devices: %v", err)
+	}
+	defer api.Close()
+	for line := range strings.Lines(devices) {
+		words := strings.Fields(line)
+		user, refreshToken, id := words[0], words[1], words[2]
+		expect := func(what string, want error) func(*v1.RefreshResponse, error) {
+			return func(_ *v1.RefreshResponse, err error) {
+				if !errors.Is(err, want) {
+					t.Errorf("%s, %s: got %v, want %v", user, what, err, want)
+				}
+			}
+		}
+		var withoutProof error
+		if strings.HasSuffix(user, "-bound") {
+			withoutProof = rpcclient.ErrNoProof
+			expect("the used proof", rpcclient.ErrStaleProof)(api.RefreshBoundUnproven(ctx, &v1.RefreshBoundRequest{Token: id, Proof: words[3]}))
+		}
+		expect("no proof", withoutProof)(api.Refresh(ctx, &v1.RefreshRequest{RefreshToken: refreshToken}))
+		asked, err := api.ChallengeUnproven(ctx, &v1.ChallengeRequest{Token: id})
+		if err != nil {
+			t.Fatal(err)
+		}
+		proof := softkey.FromSeed([]byte(user)).Proof(asked.GetChallenge())
+		expect("a new proof", nil)(api.RefreshBoundUnproven(ctx, &v1.RefreshBoundRequest{Token: id, Proof: proof}))
 	}
 }
 
