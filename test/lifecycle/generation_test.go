@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,7 +30,7 @@ type generation struct {
 }
 
 // startGeneration builds the service that was written against a release with the client in a checkout.
-func startGeneration(t *testing.T, c *e2e.Cluster, writtenAgainst, checkout, binary string) *generation {
+func startGeneration(t *testing.T, c *e2e.Cluster, writtenAgainst, checkout, binary string, gatewayFlags ...string) *generation {
 	app := filepath.Join(t.TempDir(), "app")
 	source := testkit.Root("test", "lifecycle", "testdata", "app-"+writtenAgainst, "main.go")
 	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags", "-s -w", "-o", app, source)
@@ -49,7 +50,8 @@ func startGeneration(t *testing.T, c *e2e.Cluster, writtenAgainst, checkout, bin
 	if err := os.WriteFile(secret, []byte(gatewaySecret), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	g.app, g.gateway = g.serve(t, app), g.serve(t, binary, "gateway", "--secret-file", secret, "--listen")
+	gateway := slices.Concat([]string{"gateway", "--secret-file", secret}, gatewayFlags, []string{"--listen"})
+	g.app, g.gateway = g.serve(t, app), g.serve(t, binary, gateway...)
 	return g
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	"github.com/keyquorum/keyquorum/internal/softkey"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 	"github.com/keyquorum/keyquorum/test/e2e"
@@ -58,6 +59,7 @@ var features = map[int][]string{2: {
 	"api-token create --ttl 1h --role issuer --max-session 24h",
 }, 3: {
 	"settings refreshes-per-minute=1000",
+	"issue eve --refresh --dpop-jkt " + softkey.New().Thumbprint(),
 }}
 
 // featuresAfter returns the commands that need a later format than this one.
@@ -183,9 +185,9 @@ func (r *rollout) checkRefreshSessions() {
 	}
 }
 
-// oldCallersLogOut ends an active and a dormant session in each way that 0.0.2 has.
-func (r *rollout) oldCallersLogOut() {
-	for way, logOut := range map[string]func(user string, l login){
+// oldLogouts has each way in which 0.0.2 and later releases can end the session "phone" of a user.
+func (r *rollout) oldLogouts() map[string]func(user string, l login) {
+	return map[string]func(user string, l login){
 		"command": func(user string, _ login) { r.must(r.old, "revoke", user, "--session", "phone") },
 		"client": func(user string, _ login) {
 			_, err := r.old.app.do(r.t.Context(), "revoke", user, "phone")
@@ -193,7 +195,12 @@ func (r *rollout) oldCallersLogOut() {
 		},
 		"gateway-access":  func(_ string, l login) { r.revokeAtOldGateway(l.Token) },
 		"gateway-refresh": func(_ string, l login) { r.revokeAtOldGateway(l.RefreshToken) },
-	} {
+	}
+}
+
+// oldCallersLogOut ends an active and a dormant session in each way.
+func (r *rollout) oldCallersLogOut() {
+	for way, logOut := range r.oldLogouts() {
 		active, dormant := r.logIn(way, "1h"), r.logIn(way+"-dormant", "1s")
 		r.expect(active.Token, http.StatusOK)
 		r.must(r.old, "verify", active.Token)

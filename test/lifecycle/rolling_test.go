@@ -85,10 +85,7 @@ func (r *rollout) replaceTheBinaries() {
 	last := r.Nodes[2]
 	r.newFeaturesAreRefused()
 	r.roll("forward", r.current, r.Nodes[:2]...)
-	testkit.Await(r.t, "the old node to lead", func() bool {
-		r.Leader().API().TransferLeadership(r.t.Context(), &v1.TransferLeadershipRequest{Node: last.Name})
-		return r.Leader() == last
-	})
+	r.handLeadershipTo(last)
 	r.newFeaturesAreRefused()
 	r.catchUpBySnapshot(last)
 	switch _, err := r.current.do(r.t.Context(), "upgrade"); {
@@ -99,6 +96,13 @@ func (r *rollout) replaceTheBinaries() {
 	}
 	r.roll("forward", r.current, last)
 	r.newFeaturesAreRefused()
+}
+
+func (r *rollout) handLeadershipTo(n *e2e.Node) {
+	testkit.Await(r.t, n.Name+" to lead", func() bool {
+		r.Leader().API().TransferLeadership(r.t.Context(), &v1.TransferLeadershipRequest{Node: n.Name})
+		return r.Leader() == n
+	})
 }
 
 // upgrade switches to the newest format, after several attempts that are killed.
