@@ -62,7 +62,7 @@ class Key:
 
 def log_in(key: Optional[Key]) -> str:
     """Does what the app's server does, and returns the refresh token."""
-    request = {"user": "ada", "audience": ["shop"], "dpopJkt": key.jwk.thumbprint() if key else None}
+    request = {"user": "ada", "audience": ["shop"], **({"dpopJkt": key.jwk.thumbprint()} if key else {})}
     response = send("POST", NODE + "/keyquorum.v1.LoginService/Login", [("Content-Type", "application/json")],
                     json.dumps(request))
     assert response.status == 200, response

@@ -42,7 +42,7 @@ func (g *Gateway) serveAuth(w http.ResponseWriter, r *http.Request, page string)
 	kq = g.cfg.guardOf(kq, g.cfg.mayHaveGrace(r, d.Grace))
 	admit := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { g.admit(w, r, kq, set, &d) })
 	uri := g.cfg.URLFrom.uri(r, page)
-	w, r = &authWriter{w, &d, g.metrics, uri}, forGuard(r, uri)
+	w, r = &authWriter{w, &d, g.metrics, uri}, g.cfg.forGuard(r, uri)
 	if d.Access == rules.Optional {
 		kq.Optional(admit).ServeHTTP(w, r)
 	} else {

@@ -37,7 +37,8 @@ type Config struct {
 	Refresh bool
 	// PublicRefresh lets /token and /revoke take users' tokens without Secret. It needs Refresh.
 	PublicRefresh bool
-	// RetryableTokenErrors leaves invalid_grant as the only response of /token that a library can take for a logout.
+	// RetryableTokenErrors leaves invalid_grant as the only response of /token that a library without DPoP can take for a
+	// logout.
 	RetryableTokenErrors bool
 	// MaxWatches limits the open requests to /watch.
 	MaxWatches int
