@@ -54,7 +54,7 @@ class Key:
 
     def proof(self, nonce: Optional[str] = None, method: str = "POST", url: str = TOKEN_URL) -> str:
         header = {"typ": "dpop+jwt", "alg": self.algorithm, "jwk": json.loads(self.jwk.export_public())}
-        claims = {"jti": secrets.token_urlsafe(), "htm": method, "htu": url, "iat": int(time.time())}
+        claims: dict[str, Any] = {"jti": secrets.token_urlsafe(), "htm": method, "htu": url, "iat": int(time.time())}
         token = jwt.JWT(header=header, claims={**claims, "nonce": nonce} if nonce else claims)
         token.make_signed_token(self.jwk)
         return str(token.serialize())
@@ -93,7 +93,7 @@ def use_bound_session(key: Key, other: Key) -> None:
     token = log_in(key)
     nonce = nonce_of(refresh(token, key.proof()))
     good = key.proof(nonce)
-    for wrong in (
+    wrong: list[list[str]] = [
         [],
         [good, good],
         [other.proof(nonce)],
@@ -101,8 +101,9 @@ def use_bound_session(key: Key, other: Key) -> None:
         [key.proof(nonce, url=TOKEN_URL.replace("https:", "http:"))],
         [key.proof(nonce, method="GET")],
         [good.rpartition(".")[0] + "." + key.proof(nonce).rpartition(".")[2]],
-    ):
-        refused(refresh(token, *wrong), "invalid_dpop_proof")
+    ]
+    for proofs in wrong:
+        refused(refresh(token, *proofs), "invalid_dpop_proof")
     nonce_of(refresh(token, key.proof("made-up")))
     nonce_of(refresh(token, key.proof(nonce_of(refresh(log_in(key), key.proof())))))  # of another session
 
