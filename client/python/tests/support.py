@@ -72,19 +72,30 @@ REFRESHED = {
     "cookieNames": [ACCESS, REFRESH], "noStore": True,
 }
 
+REFRESH_PATH = "/_keyquorum/device/refresh?cookie=__Host-session"
+
+
+def echo_url(name, fields):
+    """Answer with the call's URL: at a device's paths as the body, and elsewhere as the Location of a 307."""
+    if name == "device":
+        return {"status": 403, "headers": [["Secure-Session-Challenge", '"c"']], "body": fields["url"]}
+    refusal = {"status": 307, "headers": [["Location", fields["url"]]]}
+    return {"refusal": refusal, "setCookie": [f"{ACCESS}=; Max-Age=0"]}
+
 
 @contextlib.contextmanager
 def scripted(answer, status=200, keep_alive=True, **options):
-    """Yield a client whose server always gives one answer, and the client's port in each call."""
+    """Yield a client whose server gives answer, or answer(name, fields), and the client's port in each call."""
     ports = []
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_POST(self):
-            self.rfile.read(int(self.headers["Content-Length"]))
+            fields = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
             ports.append(self.client_address[1])
-            body = answer if isinstance(answer, bytes) else json.dumps(answer).encode()
+            given = answer(self.path.removeprefix("/v1/"), fields) if callable(answer) else answer
+            body = given if isinstance(given, bytes) else json.dumps(given).encode()
             self.wfile.write(b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))
             self.close_connection = not keep_alive
 

@@ -4,6 +4,7 @@ import asyncio
 import os
 import runpy
 import time
+from datetime import timedelta
 
 import django
 import pytest
@@ -17,14 +18,14 @@ from django.db import connection, transaction
 from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
 from django.test import AsyncClient, Client, override_settings
 from django.test.utils import CaptureQueriesContext, setup_test_environment, teardown_test_environment
-from django.urls import path
+from django.urls import path, re_path
 from django.utils.decorators import method_decorator
 from django.views import View
 
 import keyquorum.django
 from keyquorum import Misconfigured, Unavailable
 from keyquorum.testing import fake_user
-from support import ACCESS, DOCS, REFRESH, REFRESHED, Jar, scripted
+from support import ACCESS, DOCS, REFRESH, REFRESH_PATH, REFRESHED, Jar, echo_url, scripted
 
 urlpatterns = []
 
@@ -59,6 +60,11 @@ def hello(request):
     return HttpResponse(str(request.user))
 
 
+def write_first(request):
+    request.META["writes"].append(1)
+    return hello(request)
+
+
 class Strict(View):
     @method_decorator(keyquorum.django.refuse_grace)
     def get(self, request):
@@ -79,12 +85,18 @@ def project(tmp_path_factory):
     django.setup()
     connection.cursor().execute("PRAGMA synchronous = OFF")
     call_command("migrate", run_syncdb=True, verbosity=0)
+    from django.contrib.auth.views import LoginView
+    recent = keyquorum.django.recent_login_required(timedelta(minutes=1), "/bouncing/login")
     urlpatterns.extend(runpy.run_path(DOCS / "examples/django/urls.py")["urlpatterns"] + [
         path("cart", cart), path("swallow", swallow), path("login-with", login_with), path("async", asynchronous),
         path("strict", login_required(keyquorum.django.refuse_grace(hello))),
         path("strict-async", keyquorum.django.refuse_grace(asynchronous)),
         path("strict-method", login_required(Strict.as_view())),
         path("search", login_required(keyquorum.django.allow_grace(hello))),
+        path("bouncing/login", LoginView.as_view(redirect_authenticated_user=True)),
+        path("recent", recent(hello)), path("recent-async", recent(asynchronous)),
+        path("bound", keyquorum.django.bound_session_required(hello)), path("write-first", write_first),
+        re_path("^_keyquorum/.*/$", hello),
         path("maybe", lambda request: HttpResponse(str(request.user) if request.GET else "")),
         path("may", lambda request: JsonResponse({"may": request.user.has_perm("auth.view_group")})),
         path("stream", lambda request: request.keyquorum.require() and StreamingHttpResponse(request.META["chunks"])),
@@ -376,7 +388,7 @@ def test_check_warns_of_a_half_done_setup(middleware, warnings):
 
 
 def in_grace(user):
-    return fake_user(str(user.pk), keyquorum.django.login_claims(user), in_grace=True)
+    return faked(user, in_grace=True)
 
 
 def eager(get_response):
@@ -431,3 +443,81 @@ def test_a_missing_variable_is_reported_by_a_server_and_not_by_a_command(use, mo
     assert not caplog.text
     get_wsgi_application()
     assert "KEYQUORUM_APP_URL" in caplog.text
+
+
+def faked(user, **options):
+    return fake_user(str(user.pk), keyquorum.django.login_claims(user), **options)
+
+
+@pytest.mark.parametrize("page", ["/recent", "/recent-async"])
+def test_an_old_login_is_repeated_without_a_loop(user, page):
+    web = Client(HTTP_ACCEPT="text/html")
+    with fake_user(None):
+        assert web.get(page).url == f"/bouncing/login?next={page}"
+    with faked(user, login_age=timedelta(minutes=2)):
+        assert "max_age" in Client().get(page)["WWW-Authenticate"]
+        assert Client().get("/bouncing/login").status_code == 302
+        response = web.get(page, follow=True)
+        assert (response.status_code, response.redirect_chain) == (200, [(f"/bouncing/login?next={page}", 302)])
+        assert logged_in(web)
+        response = web.post("/bouncing/login", {"username": user.username, "password": "old", "next": page})
+        assert response.url == page and web.get(page).status_code == 200
+
+
+def test_a_repeated_login_of_another_user_gets_no_data(user):
+    web, other = Client(HTTP_ACCEPT="text/html"), type(user).objects.create_user(user.username + "2", password="old")
+    with faked(user, login_age=timedelta(minutes=2)):
+        web.get("/cart?add=tea")
+        login(other, web, at=web.get("/recent").url)
+        assert web.get("/cart").json() == {"cart": None}
+
+
+def test_an_unbound_session_is_not_sent_to_the_login_page(user):
+    web = Client(HTTP_ACCEPT="text/html")
+    with fake_user(None):
+        assert web.get("/bound").url == "/accounts/login/?next=/bound"
+    with faked(user):
+        assert "acr_values" in web.get("/bound")["WWW-Authenticate"]
+    with faked(user, bound=True):
+        assert web.get("/bound").status_code == 200
+
+
+class OwnErrorPage(keyquorum.django.SessionMiddleware):
+    def refuse(self, request, error):
+        return HttpResponse("sorry", status=error.status)
+
+
+def test_a_devices_paths_pass_no_other_check(use, caplog):
+    middleware = [f"{__name__}.OwnErrorPage", "django.middleware.common.CommonMiddleware", *settings.MIDDLEWARE[2:]]
+    with scripted(echo_url) as (client, calls), override_settings(
+        MIDDLEWARE=middleware, FORCE_SCRIPT_NAME="/shop", SESSION_SAVE_EVERY_REQUEST=True,
+    ):
+        use(client)
+        web = Client(enforce_csrf_checks=True, HTTP_COOKIE="sessionid=abcdefghijk")
+        response = web.post(REFRESH_PATH, HTTP_HOST="not.allowed", HTTP_SEC_FETCH_SITE="cross-site")
+        assert (response.content.decode(), response["Secure-Session-Challenge"]) == ("/shop" + REFRESH_PATH, '"c"')
+        assert len(calls) == 1 and not response.cookies and not caplog.text
+        assert web.get("/swallow?a=%2F")["Location"] == "/shop/swallow?a=%2F"
+
+
+def test_a_write_is_redirected_before_it_begins(user, use, down):
+    web, writes = Client(HTTP_COOKIE="a=b"), []
+    with faked(user, bound=True):
+        assert logged_in(web)
+    with scripted(echo_url) as (client, _):
+        use(client)
+        assert web.post("/write-first", writes=writes).status_code == 307 and not writes
+    use(down)
+    assert web.post("/maybe").status_code == 200
+
+
+@pytest.mark.parametrize("needs_proof, left", [(True, "tea"), (False, None)])
+def test_copied_cookies_of_a_bound_session_do_not_delete_its_data(user, use, needs_proof, left):
+    web = Client()
+    with faked(user):
+        web.get("/cart?add=tea")
+    with scripted({"guest": True, "needsProof": needs_proof}) as (client, _):
+        use(client)
+        assert clone(web).get("/cart").json() == {"cart": None}
+    with faked(user):
+        assert web.get("/cart").json() == {"cart": left}

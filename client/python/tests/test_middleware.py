@@ -1,4 +1,5 @@
 import time
+from datetime import timedelta
 from wsgiref.util import setup_testing_defaults
 from wsgiref.validate import validator
 
@@ -7,12 +8,15 @@ import flask
 import pytest
 from fastapi.testclient import TestClient
 from starlette.websockets import WebSocketDisconnect
+from werkzeug.middleware.proxy_fix import ProxyFix
 
 import keyquorum.fastapi
 import keyquorum.flask
-from keyquorum import Client, Unauthenticated, wsgi
+from keyquorum import Client, Error, Misconfigured, Unauthenticated, wsgi
 from keyquorum.testing import fake_user
-from support import ACCESS, REFRESH, REFRESHED, Jar, cookie_names, scripted
+from support import ACCESS, REFRESH, REFRESH_PATH, REFRESHED, Jar, cookie_names, echo_url, scripted
+
+MINUTE = timedelta(minutes=1)
 
 
 def flask_site(client):
@@ -23,6 +27,7 @@ def flask_site(client):
     me = guard(lambda: {"id": browser.user().id})
     for name, view in dict(
         me=me, search=allow(me), strict=refuse(me), late=guard(refuse(lambda: {})), both=refuse(allow(me)),
+        recent=keyquorum.flask.recent_login_required(MINUTE)(me), bound=keyquorum.flask.bound_session_required(me),
     ).items():
         app.add_url_rule(f"/{name}", name, view, methods=["GET", "POST"])
     app.add_url_rule("/optional", "optional", lambda: {"guest": not browser.user()})
@@ -37,6 +42,8 @@ def fastapi_site(client):
     guard, allow, refuse = map(fastapi.Depends, (kq.required_user, kq.allow_grace, kq.refuse_grace))
     for name, first in dict(me=[], search=[allow], strict=[refuse], late=[guard, refuse], both=[refuse, allow]).items():
         app.add_api_route(f"/{name}", lambda user=guard: user, methods=["GET", "POST"], dependencies=first)
+    app.get("/recent")(lambda user=fastapi.Depends(kq.recent_user(MINUTE)): user)
+    app.get("/bound")(lambda user=fastapi.Depends(kq.bound_user): user)
     app.get("/optional")(lambda user=fastapi.Depends(kq.optional_user): {"guest": not user})
     app.post("/logout")(lambda browser=fastapi.Depends(kq.current_browser): browser.logout())
 
@@ -119,6 +126,66 @@ def test_flask_can_redirect_a_guest(down):
     web.application.register_error_handler(Unauthenticated, lambda _: flask.redirect("/login"))
     assert web.get("/me").status_code == 302
     assert web.get("/me", headers={"Cookie": "a=b"}).status_code == 503
+
+
+def test_a_fake_user_meets_demands_or_not(site, down):
+    web = site(down)
+    with fake_user("ada"):
+        assert web.get("/recent").status_code == 200
+        assert "acr_values" in web.get("/bound").headers["WWW-Authenticate"]
+    with fake_user("ada", login_age=2 * MINUTE, bound=True):
+        assert "max_age" in web.get("/recent").headers["WWW-Authenticate"]
+        assert web.get("/bound").status_code == 200
+
+
+@pytest.mark.parametrize("max_age", [None, 300, timedelta(0), print])
+@pytest.mark.parametrize("guard", [keyquorum.flask.recent_login_required, keyquorum.fastapi.recent_user])
+def test_a_wrong_age_is_refused_at_once(guard, max_age):
+    with pytest.raises(Misconfigured, match="timedelta"):
+        guard(max_age)
+
+
+def test_flasks_handlers_get_neither_a_demand_as_a_guest_nor_a_redirect():
+    with scripted(echo_url) as (client, _):
+        web = flask_site(client)
+        web.application.register_error_handler(Unauthenticated, lambda _: flask.redirect("/login"))
+        web.application.register_error_handler(Error, lambda error: ("ours", error.status))
+        assert web.get("/me", headers={"Cookie": "a=b"}).headers["Location"] == "/me"
+        with fake_user("ada", login_age=2 * MINUTE):
+            assert web.get("/recent").status_code == web.get("/bound").status_code == 401
+
+
+@pytest.mark.parametrize("status", [400, 401, 500, 503])
+def test_a_failed_call_does_not_end_a_binding(site, status):
+    with scripted({"error": {"code": "any"}}, status) as (client, _):
+        assert site(client).post(REFRESH_PATH).status_code == 503
+
+
+def test_flask_below_a_prefix():
+    with scripted(echo_url) as (client, _):
+        web = flask_site(client)
+        assert web.post(REFRESH_PATH, base_url="http://localhost/shop").text == "/shop" + REFRESH_PATH
+        middleware = web.application.wsgi_app
+        middleware.app = ProxyFix(middleware.app, x_prefix=1)
+        response = web.get("/me?a=%2F+b", headers={"Cookie": "a=b", "X-Forwarded-Prefix": "/a?b"})
+        assert response.headers["Location"] == "/a%3Fb/me?a=%2F+b"
+
+
+def test_fastapi_below_a_prefix():
+    with scripted(echo_url) as (client, _):
+        outer = fastapi.FastAPI()
+        outer.mount("/shöp", fastapi_site(client).app)
+        web = TestClient(outer)
+        assert web.post("/shöp" + REFRESH_PATH).text == "/sh%C3%B6p" + REFRESH_PATH
+        response = web.get("/shöp/me?a=%2F+b", headers={"Cookie": "a=b"}, follow_redirects=False)
+        assert response.headers["Location"] == "/sh%C3%B6p/me?a=%2F+b"
+
+
+def test_a_websocket_that_needs_a_refresh_is_not_logged_out():
+    with scripted(echo_url) as (client, _), pytest.raises(WebSocketDisconnect) as caught:
+        with fastapi_site(client).websocket_connect("/socket", headers={"cookie": "a=b"}) as socket:
+            socket.receive_text()
+    assert getattr(caught.value, "status_code", caught.value.code) in (1013, 307)
 
 
 def call_wsgi(app, client):

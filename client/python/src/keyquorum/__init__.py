@@ -8,11 +8,14 @@ Each operation has two forms: logout() blocks, and alogout() is for asyncio.
 
 from ._browser import Browser
 from ._client import Client
-from ._errors import Error, InvalidArgument, Misconfigured, Refused, Unauthenticated, Unavailable
+from ._errors import (
+    Error, InvalidArgument, LoginNotRecent, Misconfigured, NotBound, Redirect, Refused, Unauthenticated, Unavailable,
+)
 from ._values import Claims, ClaimsResult, Device, LogoutResult, User
 from ._watch import Watch
 
 __all__ = [
-    "Browser", "Claims", "ClaimsResult", "Client", "Device", "Error", "InvalidArgument", "LogoutResult",
-    "Misconfigured", "Refused", "Unauthenticated", "Unavailable", "User", "Watch",
+    "Browser", "Claims", "ClaimsResult", "Client", "Device", "Error", "InvalidArgument", "LoginNotRecent",
+    "LogoutResult", "Misconfigured", "NotBound", "Redirect", "Refused", "Unauthenticated", "Unavailable", "User",
+    "Watch",
 ]

@@ -6,7 +6,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import timedelta
 
 from ._client import GUEST, Client
-from ._errors import Error, InvalidArgument, Refused, Unauthenticated, Unavailable
+from ._errors import (
+    Error, InvalidArgument, LoginNotRecent, Misconfigured, NotBound, Redirect, Refused, Unauthenticated, Unavailable,
+)
 from ._io import Connection, blocking
 from ._reads import SAFE_METHODS
 from ._values import JSON, Claims, Device, Headers, LogoutResult, User, parse_time
@@ -22,14 +24,17 @@ _CACHE_HEADERS = {"surrogate-control", "edge-control", "x-accel-expires", "expir
 class Browser:
     """The sender of one request. The middleware makes it, and adds its cookies to the response.
 
-    header returns the request's header of a lower-case name, read as Latin-1, or "". Keyquorum is asked only when the
-    application wants to know the user, so other pages cost nothing and work in an outage. A plain_read may be served
-    in grace.
+    header returns the request's header of a lower-case name, read as Latin-1, or "". url returns its path and query,
+    as the browser knows them. Keyquorum is asked only when the application wants to know the user, so other pages cost
+    nothing and work in an outage. A plain_read may be served in grace.
     """
 
-    def __init__(self, client: Client, header: Callable[[str], str], *, plain_read: bool = False) -> None:
+    def __init__(
+        self, client: Client, header: Callable[[str], str], *, url: Callable[[], str] = str, plain_read: bool = False,
+    ) -> None:
         self.client = client
-        self._header = header
+        self._header, self._url = header, url
+        self._skipped = header("secure-session-skipped") or None
         self._credentials = {
             "cookie": header("cookie"), "authorization": header("authorization"), "userAgent": header("user-agent"),
         }
@@ -66,9 +71,16 @@ class Browser:
         user = (await self._authenticate()).get("user")
         return _parse_user(user) if user else None
 
-    async def arequire(self) -> User:
-        """Return the user. Raise Unauthenticated for a guest, and Unavailable if that is not known."""
-        return _parse_user(await self._require())
+    async def arequire(self, *, recent: timedelta | None = None, bound: bool = False) -> User:
+        """Return the user. Raise Unauthenticated for a guest, and Unavailable if that is not known.
+
+        With recent, raise LoginNotRecent if the login is older. With bound, raise NotBound unless the session is bound
+        to a device.
+        """
+        user = await self._require()
+        if recent is not None or bound:
+            await self._demand(user["token"], recent, bound)
+        return _parse_user(user)
 
     async def areveal_token(self) -> str:
         """Return the user's access token, for a call to another service."""
@@ -105,10 +117,7 @@ class Browser:
     async def adevices(self) -> list[Device]:
         """Return the user's sessions."""
         answer = await self.client._post("devices", token=await self.areveal_token())
-        return [
-            Device(d["session"], d["label"], d["current"], parse_time(d["startedAt"]), parse_time(d["renewedAt"]))
-            for d in answer["devices"]
-        ]
+        return [_parse_device(device) for device in answer["devices"]]
 
     async def aend_session(self, session: str) -> None:
         """End one of the user's own sessions. An empty session is an error, and never means all."""
@@ -139,6 +148,17 @@ class Browser:
         self._asked = await self.client._ask_ahead(self._question())
 
     _ask_ahead = blocking(_aask_ahead)
+
+    def _redirect_ahead(self) -> None:
+        """Raise Redirect now if the application would get it later. Other failures wait until it wants the user."""
+        if self._failure:
+            raise self._failure
+        try:
+            self.user()
+        except Redirect:
+            raise
+        except Error:
+            self._answer = self._failure = None
 
     def _drop_unread(self) -> None:
         if self._asked:
@@ -178,23 +198,27 @@ class Browser:
             lines = []  # the handler has logged somebody in or out by other means
         return _forbid_caching(headers + [("Set-Cookie", line) for line in lines], headers)
 
-    def _is_put_off(self) -> bool:
-        """Report whether this guest has a session that is over its budget of refreshes, and may be back soon."""
-        return bool(((self._answer or GUEST).get("refusal") or {}).get("status") == 503)
+    def _names_live_session(self) -> bool:
+        """Report whether this guest has the cookies of a session that is over its budget, or bound to a device."""
+        answer = self._answer or GUEST
+        return bool(answer.get("needsProof") or (answer.get("refusal") or {}).get("status") == 503)
 
     def _allows_grace(self) -> bool:
         return self._plain_read if self._grace_choice is None else self._grace_choice
 
-    def _is_in_grace(self) -> bool:
-        return bool(((self._answer or GUEST).get("user") or {}).get("inGrace"))
+    def _user_has(self, flag: str) -> bool:
+        return bool(((self._answer or GUEST).get("user") or {}).get(flag))
 
     def _raise_if_refused(self) -> None:
-        if self._is_in_grace() and not self._allows_grace():
+        if self._user_has("inGrace") and not self._allows_grace():
             self._failure = Unavailable("the cluster cannot confirm the session, and this request has no grace")
             raise self._failure
 
     def _question(self) -> JSON:
-        return {**self._credentials, "grace": self._allows_grace()}
+        return {
+            **self._credentials, "secureSessionSkipped": self._skipped, "url": self._url() or None,
+            "grace": self._allows_grace(),
+        }
 
     async def _authenticate(self) -> JSON:
         if self._answer is None and self._failure is None:
@@ -223,6 +247,17 @@ class Browser:
             raise _refusal(answer)
         return user
 
+    async def _demand(self, token: str, recent: timedelta | None, bound: bool) -> None:
+        answer = await self.client._post(
+            "demand", token=token, maxAge=None if recent is None else _seconds(check_recent(recent)), bound=bound,
+            cookie=self._credentials["cookie"] if self._changed is None else None,  # a 307 would repeat the login
+            url=self._url() or None, grace=self._allows_grace(),
+        )
+        if refusal := answer["refusal"]:
+            lines = [value for name, value in refusal["headers"] if name.lower() == "set-cookie"]
+            self._cookies = [old for old in self._cookies if _cookie_name(old) not in map(_cookie_name, lines)] + lines
+            raise _refusal(answer)
+
     async def _login(
         self, call: str, user: str, source: ClaimsSource, remember: bool | None, **limits: timedelta | None,
     ) -> User:
@@ -235,7 +270,8 @@ class Browser:
             raise
         for _ in range(_LOGIN_ATTEMPTS):
             answer = await self.client._post(
-                call, user=user, claims=claims, remember=remember, **seconds, **self._credentials,
+                call, user=user, claims=claims, remember=remember, secureSessionSkipped=self._skipped, **seconds,
+                **self._credentials,
             )
             session = answer["user"]["session"]
             try:
@@ -285,6 +321,12 @@ async def _read_claims(source: ClaimsSource) -> JSON | None:
     return copy.deepcopy(dict(claims))  # the function may change and return the same object
 
 
+def check_recent(max_age: timedelta) -> timedelta:
+    if not isinstance(max_age, timedelta) or max_age < timedelta(seconds=1):
+        raise Misconfigured("the age of a recent login must be a timedelta of at least a second")
+    return max_age
+
+
 def _seconds(limit: timedelta) -> float:
     seconds = limit.total_seconds()
     return int(seconds) if seconds.is_integer() else seconds
@@ -293,12 +335,25 @@ def _seconds(limit: timedelta) -> float:
 def _parse_user(user: JSON) -> User:
     return User(
         user["id"], user["session"], user.get("claims") or {}, parse_time(user["expiresAt"]), bool(user.get("inGrace")),
+        parse_time(user["loggedInAt"]) if user.get("loggedInAt") else None, bool(user.get("bound")),
     )
+
+
+def _parse_device(device: JSON) -> Device:
+    times = parse_time(device["startedAt"]), parse_time(device["renewedAt"])
+    return Device(device["session"], device["label"], device["current"], *times, bool(device.get("bound")))
 
 
 def _refusal(answer: JSON) -> Error:
     refusal = answer.get("refusal") or {"status": 401}
     headers = [(name, value) for name, value in refusal.get("headers") or () if name.lower() != "set-cookie"]
+    challenge = "".join(value for name, value in headers if name.lower() == "www-authenticate")
+    if refusal["status"] == 307:
+        return Redirect(headers=headers)
+    if "max_age=" in challenge:
+        return LoginNotRecent("the login is not recent enough: log in again", headers=headers)
+    if "acr_values=" in challenge:
+        return NotBound("the session is not bound to a device: log in with a browser that can do so", headers=headers)
     if refusal["status"] == 401:
         return Unauthenticated("not logged in", headers=headers)
     if refusal["status"] == 400:

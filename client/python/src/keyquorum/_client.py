@@ -78,14 +78,18 @@ class Client:
         return await self._transport.post(name, {**self._scope, **fields})
 
     async def _ask_ahead(self, question: JSON) -> Connection | None:
-        if not question["cookie"] and not question["authorization"]:
+        if _is_guest(question):
             return None
         return await self._transport.send_ahead("authenticate", {**self._scope, **question})
 
     async def _authenticate(self, question: JSON, asked: Connection | None) -> JSON:
-        if not question["cookie"] and not question["authorization"]:
+        if _is_guest(question):
             return GUEST
         return await self._transport.post("authenticate", {**self._scope, **question}, asked)
 
     async def _watch(self, token: str) -> Watch:
         return Watch(*await self._transport.stream("watch", {**self._scope, "token": token}))
+
+
+def _is_guest(question: JSON) -> bool:
+    return not (question["cookie"] or question["authorization"] or question["secureSessionSkipped"])

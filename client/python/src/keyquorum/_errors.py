@@ -21,6 +21,12 @@ class Error(Exception):
         self.headers = [(name, value) for name, value in headers or self._default_headers]
 
 
+class Redirect(Error):
+    """The browser must refresh its bound session, and then repeat the request. Let the middleware respond."""
+
+    status = 307
+
+
 class InvalidArgument(Error):
     """An argument, which field names, or the request's credentials cannot be used."""
 
@@ -32,6 +38,18 @@ class Unauthenticated(Error):
 
     status = 401
     _default_headers = [("WWW-Authenticate", "Bearer")]
+
+
+class LoginNotRecent(Error):
+    """The user is logged in, but must log in again for this request."""
+
+    status = 401
+
+
+class NotBound(Error):
+    """The user is logged in, but this request needs a session that is bound to a device."""
+
+    status = 401
 
 
 class Refused(Error):

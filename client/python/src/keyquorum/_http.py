@@ -15,7 +15,7 @@ from ._errors import Misconfigured, Unavailable
 from ._io import Address, Connection
 from ._values import JSON
 
-_READS = "authenticate", "devices"
+_QUICK = "authenticate", "demand", "device", "devices"
 _FINALITY_SECONDS = 25  # the other calls can end sessions, for which the gateway waits up to 30 s
 _RETRY_SECONDS = 0.05
 _FORGET_SECONDS = 60  # after so long without a failure, the API may have been back in between
@@ -46,7 +46,7 @@ class Transport:
 
     async def post(self, name: str, fields: JSON, sent: Connection | None = None) -> JSON:
         connected_by = time.monotonic() + self._timeout
-        deadline = connected_by + (0 if name in _READS else _FINALITY_SECONDS)
+        deadline = connected_by + (0 if name in _QUICK else _FINALITY_SECONDS)
         while True:
             kept = sent or self._take()
             connection = kept or await self._connect(connected_by)

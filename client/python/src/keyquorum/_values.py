@@ -15,6 +15,7 @@ class User:
     """Who has sent a request. expires_at is the end of the access token, not of the session.
 
     in_grace means that the cluster is unavailable, and the session was valid just before. It may have ended since.
+    logged_in_at is None if it is not known. bound means that only the device's key can refresh the session.
     """
 
     id: str
@@ -22,6 +23,8 @@ class User:
     claims: Claims
     expires_at: datetime
     in_grace: bool = False
+    logged_in_at: datetime | None = None
+    bound: bool = False
 
 
 @dataclass(frozen=True)
@@ -33,6 +36,7 @@ class Device:
     current: bool
     started_at: datetime
     renewed_at: datetime
+    bound: bool = False
 
 
 @dataclass(frozen=True)

@@ -3,9 +3,10 @@
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
 
+from . import _binding
 from ._browser import Browser
 from ._client import Client
-from ._errors import Error, render
+from ._errors import Error, Redirect, render
 from ._reads import is_plain_read
 from ._values import Headers
 
@@ -23,7 +24,7 @@ _HEADS = {"http.response.start", "websocket.accept", "websocket.http.response.st
 class Middleware:
     """Puts a Browser into scope["keyquorum"], and responds to a keyquorum.Error.
 
-    It refuses cross-origin writes and WebSockets.
+    It refuses cross-origin writes and WebSockets, and serves the paths of device-bound sessions itself.
     """
 
     def __init__(self, app: Application, client: Client | None = None) -> None:
@@ -42,7 +43,10 @@ class Middleware:
 
         query = scope.get("query_string", b"").decode("latin-1")
         read = scope["type"] == "http" and is_plain_read(scope["method"], query, header)
-        browser = scope["keyquorum"] = Browser(self.client, header, plain_read=read)
+        url = _url(scope)  # before a router changes the scope
+        browser = scope["keyquorum"] = Browser(self.client, header, url=lambda: url, plain_read=read)
+        if scope["type"] == "http" and scope["path"].endswith(_binding.PATHS):
+            return await _respond(send, "http.response", *await _binding.aserve(browser, scope["method"]))
         begun = False
 
         async def send_with_cookies(message: Message) -> None:
@@ -62,13 +66,24 @@ class Middleware:
             await _refuse(error, scope, send_with_cookies)
 
 
+def _url(scope: Scope) -> str:
+    root, path = scope.get("root_path", "").rstrip("/"), scope["path"]
+    if not f"{path}/".startswith(f"{root}/"):  # servers differ in whether the path has the prefix
+        path = root + path
+    return _binding.url_of(path.encode(errors="replace"), scope.get("query_string", b""))
+
+
+async def _respond(send: Send, kind: str, status: int, headers: Headers, body: bytes) -> None:
+    await send({"type": f"{kind}.start", "status": status, "headers": _encode(headers)})
+    await send({"type": f"{kind}.body", "body": body})
+
+
 async def _refuse(error: Error, scope: Scope, send: Send) -> None:
     status, headers, body = render(error)
     kind = "http.response" if scope["type"] == "http" else "websocket.http.response"
     if scope["type"] == "http" or kind in (scope.get("extensions") or ()):
-        await send({"type": f"{kind}.start", "status": status, "headers": _encode(headers)})
-        await send({"type": f"{kind}.body", "body": body})
-    elif status >= 500:  # closing at once would give 403, which looks like a logout
+        await _respond(send, kind, status, headers, body)
+    elif status >= 500 or isinstance(error, Redirect):  # closing at once would give 403, which looks like a logout
         await send({"type": "websocket.accept"})
         await send({"type": "websocket.close", "code": 1013})  # try again later
     else:

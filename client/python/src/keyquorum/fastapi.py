@@ -1,13 +1,19 @@
 """Dependencies for FastAPI. They need app.add_middleware(Middleware), and work for WebSockets too."""
 
+from collections.abc import Awaitable, Callable
+from datetime import timedelta
+
 from starlette.requests import HTTPConnection
 
-from ._browser import Browser
+from ._browser import Browser, check_recent
 from ._errors import Misconfigured
 from ._values import User
 from .asgi import Middleware
 
-__all__ = ["Middleware", "allow_grace", "current_browser", "optional_user", "refuse_grace", "required_user"]
+__all__ = [
+    "Middleware", "allow_grace", "bound_user", "current_browser", "optional_user", "recent_user", "refuse_grace",
+    "required_user",
+]
 
 
 async def current_browser(connection: HTTPConnection) -> Browser:
@@ -21,6 +27,21 @@ async def current_browser(connection: HTTPConnection) -> Browser:
 async def required_user(connection: HTTPConnection) -> User:
     """The user. A guest gets 401, and everybody else 503 in an outage, except in grace."""
     return await (await current_browser(connection)).arequire()
+
+
+def recent_user(max_age: timedelta) -> Callable[[HTTPConnection], Awaitable[User]]:
+    """Return a dependency like required_user. A login that is older than max_age gets the 401 of LoginNotRecent."""
+    check_recent(max_age)
+
+    async def user(connection: HTTPConnection) -> User:
+        return await (await current_browser(connection)).arequire(recent=max_age)
+
+    return user
+
+
+async def bound_user(connection: HTTPConnection) -> User:
+    """Like required_user, but a session that is not bound to a device gets the 401 of NotBound."""
+    return await (await current_browser(connection)).arequire(bound=True)
 
 
 async def optional_user(connection: HTTPConnection) -> User | None:

@@ -2,17 +2,21 @@
 
 import functools
 from collections.abc import Callable
+from datetime import timedelta
 from typing import Any, TypeVar, cast
 
 from flask import Flask, Response, current_app, request
 from werkzeug.local import LocalProxy
 
-from ._browser import Browser
+from ._browser import Browser, check_recent
 from ._client import Client
-from ._errors import Error, Misconfigured, render
+from ._errors import Error, Misconfigured, Redirect, render
 from .wsgi import Middleware
 
-__all__ = ["Keyquorum", "allow_grace", "browser", "login_required", "refuse_grace"]
+__all__ = [
+    "Keyquorum", "allow_grace", "bound_session_required", "browser", "login_required", "recent_login_required",
+    "refuse_grace",
+]
 
 View = TypeVar("View", bound=Callable[..., Any])
 
@@ -29,6 +33,7 @@ class Keyquorum:
         app.extensions["keyquorum"] = self
         setattr(app, "wsgi_app", Middleware(app.wsgi_app, self.client))
         app.register_error_handler(Error, _respond)
+        app.register_error_handler(Redirect, _respond)  # even if the application has its own handler for Error
 
 
 def _respond(error: Error) -> Response:
@@ -50,6 +55,17 @@ browser = cast(Browser, LocalProxy(_current_browser))
 def login_required(view: View) -> View:
     """Guard a view: a guest gets 401, and an outage without grace is a 503. Put it below the route's decorator."""
     return _after(Browser.require, view)
+
+
+def recent_login_required(max_age: timedelta) -> Callable[[View], View]:
+    """Like login_required, but a login that is older than max_age gets the 401 of LoginNotRecent."""
+    check_recent(max_age)
+    return lambda view: _after(lambda current: current.require(recent=max_age), view)
+
+
+def bound_session_required(view: View) -> View:
+    """Like login_required, but a session that is not bound to a device gets the 401 of NotBound."""
+    return _after(lambda current: current.require(bound=True), view)
 
 
 def refuse_grace(view: View) -> View:

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 from http import HTTPStatus
 from typing import Any
 
+from . import _binding
 from ._browser import Browser
 from ._client import Client
 from ._errors import Error, render
@@ -19,7 +20,10 @@ Application = Callable[[Environ, StartResponse], Iterable[bytes]]
 
 
 class Middleware:
-    """Puts a Browser into environ["keyquorum"], refuses cross-origin writes, and responds to a keyquorum.Error."""
+    """Puts a Browser into environ["keyquorum"], refuses cross-origin writes, and responds to a keyquorum.Error.
+
+    It serves the paths of device-bound sessions itself.
+    """
 
     def __init__(self, app: Application, client: Client | None = None) -> None:
         self.app = app
@@ -27,7 +31,11 @@ class Middleware:
         self.client._warn_if_misconfigured()
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
-        browser = environ["keyquorum"] = _browser(self.client, environ)
+        browser = environ["keyquorum"] = _browser(self.client, environ, lambda: _url(environ))
+        if environ.get("PATH_INFO", "").endswith(_binding.PATHS):
+            status, headers, body = _binding.serve(browser, environ["REQUEST_METHOD"])
+            start_response(_status_line(status), headers)
+            return [body]
         response = _Response(browser, start_response)
         try:
             browser._check_origin(environ["REQUEST_METHOD"], "websocket" in environ.get("HTTP_UPGRADE", "").lower())
@@ -40,12 +48,22 @@ class Middleware:
         return response
 
 
-def _browser(client: Client, environ: Environ) -> Browser:
+def _url(environ: Environ) -> str:
+    """Call it late: an inner middleware, such as Werkzeug's ProxyFix, may be the one that knows the prefix."""
+    path, query = environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", ""), environ.get("QUERY_STRING", "")
+    return _binding.url_of(path.encode("latin-1"), query.encode("latin-1"))
+
+
+def _status_line(status: int) -> str:
+    return f"{status} {HTTPStatus(status).phrase}"
+
+
+def _browser(client: Client, environ: Environ, url: Callable[[], str]) -> Browser:
     def header(name: str) -> str:
         return str(environ.get("HTTP_" + name.upper().replace("-", "_"), ""))
 
     read = is_plain_read(environ.get("REQUEST_METHOD", ""), environ.get("QUERY_STRING", ""), header)
-    return Browser(client, header, plain_read=read)
+    return Browser(client, header, url=url, plain_read=read)
 
 
 class _Response:
@@ -74,7 +92,7 @@ class _Response:
         if self._write:
             raise error
         status, headers, body = render(error)
-        self.head = f"{status} {HTTPStatus(status).phrase}", headers
+        self.head = _status_line(status), headers
         self.send_head()
         return body
 

@@ -94,6 +94,8 @@ urlpatterns = [
     path("slow", me),
     path("strict", keyquorum.django.refuse_grace(me)),
     path("search", keyquorum.django.allow_grace(me)),
+    path("recent", keyquorum.django.recent_login_required(shared.RECENT)(me)),
+    path("bound", keyquorum.django.bound_session_required(me)),
     path("login", login),
     path("logout", logout),
     path("password", password),
@@ -120,6 +122,7 @@ if __name__ == "__main__":
         ],
         MIDDLEWARE=[
             "__main__.Sessions",
+            "django.middleware.common.CommonMiddleware",
             "django.middleware.csrf.CsrfViewMiddleware",
             "django.contrib.auth.middleware.AuthenticationMiddleware",
         ],

@@ -10,7 +10,9 @@ from fastapi.responses import JSONResponse, StreamingResponse
 
 import shared
 from keyquorum import Client
-from keyquorum.fastapi import Middleware, allow_grace, current_browser, optional_user, refuse_grace, required_user
+from keyquorum.fastapi import (
+    Middleware, allow_grace, bound_user, current_browser, optional_user, recent_user, refuse_grace, required_user,
+)
 
 client = Client()
 app = FastAPI()
@@ -30,6 +32,8 @@ async def public(user=Depends(optional_user)):
 @app.get("/me")
 @app.get("/strict", dependencies=[Depends(refuse_grace)])
 @app.post("/search", dependencies=[Depends(allow_grace)])
+@app.get("/recent", dependencies=[Depends(recent_user(shared.RECENT))])
+@app.get("/bound", dependencies=[Depends(bound_user)])
 async def me(user=Depends(required_user)):
     return JSONResponse(shared.describe(user), headers=shared.CACHE_HEADERS)
 

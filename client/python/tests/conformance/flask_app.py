@@ -3,7 +3,9 @@
 from flask import Flask, Response, request
 
 import shared
-from keyquorum.flask import Keyquorum, allow_grace, browser, login_required, refuse_grace
+from keyquorum.flask import (
+    Keyquorum, allow_grace, bound_session_required, browser, login_required, recent_login_required, refuse_grace,
+)
 
 app = Flask(__name__)
 kq = Keyquorum(app)
@@ -39,6 +41,18 @@ def strict():
 @allow_grace
 @login_required
 def search():
+    return shared.describe(browser.require())
+
+
+@app.get("/recent")
+@recent_login_required(shared.RECENT)
+def recent():
+    return shared.describe(browser.require())
+
+
+@app.get("/bound")
+@bound_session_required
+def bound():
     return shared.describe(browser.require())
 
 

@@ -9,6 +9,7 @@ from wsgiref import simple_server
 import keyquorum
 
 CACHE_HEADERS = {"Cache-Control": "public", "CDN-Cache-Control": "max-age=60", "Surrogate-Control": "max-age=60"}
+RECENT = timedelta(minutes=5)
 roles = {}
 
 
@@ -36,11 +37,14 @@ def ttl(seconds):
 
 
 def describe(user):
-    return {"user": user.id, "session": user.session, "role": user.claims.get("role"), "inGrace": user.in_grace}
+    return {
+        "user": user.id, "session": user.session, "role": user.claims.get("role"), "inGrace": user.in_grace,
+        "loggedInAt": user.logged_in_at and user.logged_in_at.isoformat(), "bound": user.bound,
+    }
 
 
 def describe_devices(devices):
-    return {"devices": [{"session": d.session, "label": d.label, "current": d.current} for d in devices]}
+    return {"devices": [{name: getattr(d, name) for name in ("session", "label", "current", "bound")} for d in devices]}
 
 
 def count(result):

@@ -16,10 +16,12 @@ from django.http import HttpRequest, HttpResponse
 from django.utils.cache import patch_vary_headers
 from django.utils.crypto import constant_time_compare
 
-from .. import wsgi
+from .. import _binding, wsgi
 from .._browser import Browser
-from .._errors import Error, Refused, Unavailable, render
-from .._values import Claims
+from .._errors import Error, Redirect, Refused, render
+from .._reads import SAFE_METHODS
+from .._values import Claims, Headers
+from ._demands import hide_user_from_login_page
 from ._session import Session
 from ._users import auth_hash, get_client, login_claims
 
@@ -47,6 +49,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
         store = self.SessionStore
         self._store = type(store.__qualname__, (Session, store), {})  # the name is part of the data's signature
         self._wants_user: set[int] = set()  # the hashes of paths whose latest request did
+        self._has_met_binding = False
         self._django_checks_origin = (
             django.VERSION >= (4,) and "django.middleware.csrf.CsrfViewMiddleware" in settings.MIDDLEWARE
         )
@@ -61,16 +64,21 @@ class SessionMiddleware(middleware.SessionMiddleware):
 
     def refuse(self, request: HttpRequest, error: Error) -> HttpResponse:
         """Return the response for an error. It must not use request.user, which fails in an outage."""
-        status, headers, body = render(error)
-        return HttpResponse(body, status=status, headers=dict(headers))
+        return _response(*render(error))
 
-    def process_request(self, request: HttpRequest) -> None:
-        request.keyquorum = wsgi._browser(get_client(), request.META)
+    def process_request(self, request: HttpRequest) -> HttpResponse | None:
+        request.keyquorum = wsgi._browser(get_client(), request.META, request.get_full_path)
         if hash(request.path) in self._wants_user:
             request.keyquorum._ask_ahead()
         request.session = self._store(request.COOKIES.get(settings.SESSION_COOKIE_NAME), request.keyquorum)
+        if not request.path.endswith(_binding.PATHS):
+            return None
+        response = _response(*_binding.serve(request.keyquorum, request.method))
+        response._has_been_logged = True  # or Django would warn of the 403 that each refresh begins with
+        return response
 
     def process_view(self, request: HttpRequest, view: object, *_: object) -> HttpResponse | None:
+        hide_user_from_login_page(request)
         if not self._django_checks_origin and not getattr(view, "csrf_exempt", False):
             try:
                 request.keyquorum._check_origin(request.method)
@@ -78,7 +86,10 @@ class SessionMiddleware(middleware.SessionMiddleware):
                 return self.refuse(request, error)
         try:
             self._choose_grace(request, view)
-        except Unavailable as error:  # another middleware has already got the user, in grace
+            if self._has_met_binding and request.method not in SAFE_METHODS:
+                # A view may write first, and want the user only in its template. A 307 would then repeat the write.
+                request.keyquorum._redirect_ahead()
+        except Error as error:  # also if another middleware has already got the user, in grace
             return self.process_exception(request, error)
         return None
 
@@ -102,6 +113,8 @@ class SessionMiddleware(middleware.SessionMiddleware):
         return HttpResponse(status=error.status)  # process_response replaces it
 
     def process_response(self, request: HttpRequest, response: HttpResponse) -> HttpResponse:
+        if request.path.endswith(_binding.PATHS):
+            return response
         browser: Browser = request.keyquorum
         # Templates swallow errors, and other middleware turns them into 500, so the response may not show a failure.
         error = browser._failure or getattr(request, "_keyquorum_error", None)
@@ -113,7 +126,9 @@ class SessionMiddleware(middleware.SessionMiddleware):
         except Error as late:
             error = late
         if error:
-            response = self.refuse(request, error)
+            response = _response(*render(error)) if isinstance(error, Redirect) else self.refuse(request, error)
+        if isinstance(error, Redirect) or browser._user_has("bound"):
+            self._has_met_binding = True
         if browser._answer is not None and not request.session.accessed:  # else Django has done it
             patch_vary_headers(response, ("Cookie",))
         if browser._answer is not None and "HTTP_AUTHORIZATION" in request.META:
@@ -171,6 +186,12 @@ class SessionMiddleware(middleware.SessionMiddleware):
             browser.restart_login(user_id, claims, **self.login_options(request))
 
 
+def _response(status: int, headers: Headers, body: bytes) -> HttpResponse:
+    response = HttpResponse(body, status=status)
+    _set_headers(response, headers)
+    return response
+
+
 def _add_cookies(request: HttpRequest, response: HttpResponse) -> None:
     if request.keyquorum._refresh_cookies and response.streaming and not hasattr(request, "scope"):
         # A WSGI server sends the headers with the first chunk. Only then is it known whether they are late.
@@ -181,9 +202,13 @@ def _add_cookies(request: HttpRequest, response: HttpResponse) -> None:
     request._cache_update_cache = False  # UpdateCacheMiddleware of older releases ignores no-store
     for name, _ in set(before) - set(after):
         del response[name]
-    for name, value in after:
+    _set_headers(response, [header for header in after if header not in before])
+
+
+def _set_headers(response: HttpResponse, headers: Headers) -> None:
+    for name, value in headers:
         if name.lower() != "set-cookie":
             response[name] = value
-        elif (name, value) not in before:
+        else:
             response.cookies.pop(value.partition("=")[0], None)  # load would keep an earlier line's attributes
             response.cookies.load(value)

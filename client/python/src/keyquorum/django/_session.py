@@ -76,7 +76,7 @@ class Session(SessionBase):
         """Delete data whose Keyquorum session has ended, or is not this browser's, or that has a login of its own."""
         data: dict[str, Any] = super().load()
         if SESSION_KEY in data or _OWNER_KEY in data and data[_OWNER_KEY] != self._owner():
-            self.hidden = self._browser._is_put_off()
+            self.hidden = self._browser._names_live_session()
             if not self.hidden:
                 self.delete()
             self._session_key = None
