@@ -11,6 +11,8 @@ const { GUEST } = require("./wire");
 
 /** The errors while the server stops or is down, or its queue is full. */
 const RESTARTING = ["ECONNRESET", "EPIPE", "ECONNREFUSED", "ENOENT", "EAGAIN"];
+/** The calls that end no session, and so do not wait for finality. */
+const QUICK = ["authenticate", "demand", "device", "devices"];
 const RETRY_MS = 50;
 /** After so long without a failure, the server may have been back in between. */
 const FORGET_MS = 60_000;
@@ -37,7 +39,7 @@ function backendOf(options) {
   async function call(name, request) {
     const body = encode(request);
     const message = `POST /v1/${name} HTTP/1.1\r\n${head}Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
-    const limitMs = name === "authenticate" || name === "devices" ? timeoutMs : changeTimeoutMs;
+    const limitMs = QUICK.includes(name) ? timeoutMs : changeTimeoutMs;
     const reply = await patience.persist(limitMs, (deadline) => pool.send(message, deadline));
     if (reply.status !== 200) throw responseError(reply.status, reply.body);
     try {
@@ -49,7 +51,11 @@ function backendOf(options) {
 
   return {
     call,
-    authenticate: async (browser) => (browser.cookie || browser.authorization ? call("authenticate", browser) : GUEST),
+    authenticate: async (question) => {
+      const { cookie, authorization, secureSessionSkipped } = question;
+      return cookie || authorization || secureSessionSkipped ? call("authenticate", question) : GUEST;
+    },
+    demand: async (request) => (await call("demand", request)).refusal,
     watch: (token) => patience.persist(timeoutMs, (deadline) => openWatch(target, encode({ token }), deadline)),
   };
 }
@@ -105,10 +111,18 @@ class Patience {
  * @returns {Backend}
  */
 function fakeBackend(fake) {
-  const user = fake && { ...fake, expiresAt: fake.expiresAt.toISOString(), token: fake.revealToken() };
+  const loggedInAt = fake?.loggedInAt?.toISOString();
+  const user = fake && { ...fake, expiresAt: fake.expiresAt.toISOString(), loggedInAt, token: fake.revealToken() };
   return {
     call: (name) => Promise.reject(misconfigured("fakeUser", `${name} needs a server: test it with \`keyquorum dev\``)),
     authenticate: async () => (user ? { ...GUEST, user, refusal: null, guest: false } : GUEST),
+    async demand({ maxAge, bound }) {
+      const old = maxAge && Date.now() - Number(fake?.loggedInAt ?? 0) > maxAge * 1000;
+      if (!old && (!bound || fake?.bound)) return null;
+      const lacks = old ? `max_age="${maxAge}"` : "acr_values=\"device-bound\"";
+      const challenge = `Bearer error="insufficient_user_authentication", ${lacks}`;
+      return { status: 401, headers: [["WWW-Authenticate", challenge]] };
+    },
     watch: async () => ({ signal: new AbortController().signal, stop() {} }),
   };
 }

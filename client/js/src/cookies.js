@@ -63,4 +63,4 @@ function forbidCaching(headers) {
   headers.set("Cache-Control", streams ? "no-store, no-transform" : "no-store");
 }
 
-module.exports = { forbidCaching, pairOf, setsCookie, withCookies, withEcho };
+module.exports = { forbidCaching, nameOf, pairOf, setsCookie, withCookies, withEcho };

@@ -2,8 +2,11 @@
 
 /** The status that the application should answer with. A refused secret is a 500, so that it looks like no logout. */
 const STATUS = new Map([
+  ["redirect", 307],
   ["invalid_argument", 400],
   ["invalid_token", 401],
+  ["login_not_recent", 401],
+  ["not_bound", 401],
   ["cross_origin", 403],
   ["login_refused", 403],
   ["unavailable", 503],

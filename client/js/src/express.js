@@ -4,9 +4,10 @@ const { STATUS_CODES } = require("node:http");
 const { KeyquorumError } = require("./errors");
 const { finalizeBeforeSending } = require("./response");
 const { Sessions } = require("./sessions");
+const { recentDemand } = require("./settings");
 const { whenEnded } = require("./watch");
 
-/** @typedef {import("node:http").IncomingMessage & {user?: import("./user").User}} Req */
+/** @typedef {import("node:http").IncomingMessage & {user?: import("./user").User, originalUrl?: string}} Req */
 /** @typedef {import("node:http").ServerResponse} Res */
 /** @typedef {(error?: unknown) => void} Next */
 /** @typedef {(req: Req, res: Res, next: Next) => void} Middleware */
@@ -33,7 +34,10 @@ const { whenEnded } = require("./watch");
 /** How long an ended stream may take to deliver what was written before the logout. */
 const DRAIN_MS = 1000;
 
-/** Logins for Express 4 and 5. It uses only Node's own request and response. */
+/**
+ * Logins for Express 4 and 5. It uses only Node's own request and response. Each of its middleware also serves the
+ * paths of device-bound sessions.
+ */
 class ExpressAuth extends Sessions {
   /** @type {WeakMap<Req, Visit>} */
   #visits = new WeakMap();
@@ -43,6 +47,22 @@ class ExpressAuth extends Sessions {
    * @type {Middleware}
    */
   required = this.#middleware(async (visit, req) => (req.user = await visit.required()));
+
+  /**
+   * Like `required`, but the user must have logged in within the last `maxAge` seconds.
+   * @param {number} maxAge
+   * @returns {Middleware}
+   */
+  recent(maxAge) {
+    const demand = recentDemand(maxAge);
+    return this.#middleware(async (visit, req) => (req.user = await visit.required(demand)));
+  }
+
+  /**
+   * Like `required`, but the session must be bound to a device.
+   * @type {Middleware}
+   */
+  bound = this.#middleware(async (visit, req) => (req.user = await visit.required({ bound: true })));
 
   /**
    * Like `required`, but passes a guest, whose `req.user` is undefined. An outage without grace is still a 503.
@@ -55,6 +75,13 @@ class ExpressAuth extends Sessions {
    * @type {Middleware}
    */
   sameOrigin = this.#middleware(async (visit) => visit.checkOrigin());
+
+  /**
+   * Only serves the paths of device-bound sessions, for an application that mounts no other middleware of this object
+   * before its routes and its CSRF check.
+   * @type {Middleware}
+   */
+  serveBinding = this.#middleware(async () => {});
 
   /**
    * Makes the guards answer 503 in an outage, even if the gateway has `--grace`. It makes no call.
@@ -183,6 +210,8 @@ class ExpressAuth extends Sessions {
    */
   #middleware(check) {
     return (req, res, next) => {
+      const binding = this.bindingResponse(incoming(req));
+      if (binding) return void binding.then((answer) => send(res, answer)).catch(next);
       const visit = this.#visit(req, res);
       check(visit, req).then(() => next(), (error) => {
         if (!(error instanceof KeyquorumError) || error.status >= 500 || res.headersSent) return next(error);
@@ -199,8 +228,7 @@ class ExpressAuth extends Sessions {
   #visit(req, res) {
     let visit = this.#visits.get(req);
     if (!visit) {
-      const { method = "", url = "" } = req;
-      visit = this.newVisit({ method, url, header: (name) => req.headers[name]?.toString() });
+      visit = this.newVisit(incoming(req));
       this.#visits.set(req, visit);
       if (res) finalizeBeforeSending(res, visit);
     }
@@ -216,6 +244,25 @@ class ExpressAuth extends Sessions {
     if (res.headersSent) throw new TypeError("keyquorum: log in or out before the response's headers are sent");
     return this.#visit(req, res);
   }
+}
+
+/**
+ * A mounted router takes its prefix off `url`, but not off `originalUrl`.
+ * @param {Req} req
+ * @returns {import("./visit").Incoming}
+ */
+function incoming(req) {
+  const { method = "", url = "", originalUrl = url } = req;
+  return { method, url: originalUrl, header: (name) => req.headers[name]?.toString() };
+}
+
+/**
+ * @param {Res} res
+ * @param {import("./wire").DeviceResponse} response
+ */
+function send(res, { status, headers, body }) {
+  for (const [name] of headers) res.setHeader(name, headers.filter(([n]) => n === name).map(([, value]) => value));
+  res.writeHead(status).end(body);
 }
 
 /**

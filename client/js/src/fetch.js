@@ -3,6 +3,7 @@
 const { STATUS_CODES } = require("node:http");
 const { KeyquorumError } = require("./errors");
 const { Sessions } = require("./sessions");
+const { recentDemand } = require("./settings");
 const { whenEnded } = require("./watch");
 
 /** @typedef {import("./user").User} User */
@@ -11,7 +12,8 @@ const { whenEnded } = require("./watch");
 
 /**
  * Logins for handlers that turn a Request of the Fetch API into a Response. Its wrappers refuse cross-origin
- * writes, answer a KeyquorumError with its status, and add the cookies to the response.
+ * writes, answer a KeyquorumError with its status, and add the cookies to the response. Each of them also serves the
+ * paths of device-bound sessions.
  */
 class FetchAuth extends Sessions {
   /** @type {WeakMap<Request, Visit>} The requests that are inside a wrapper. */
@@ -26,6 +28,31 @@ class FetchAuth extends Sessions {
    */
   required(handler) {
     return (request, ...rest) => this.#serve(request, async (v) => handler(request, await v.required(), ...rest));
+  }
+
+  /**
+   * Like `required`, but the user must have logged in within the last `maxAge` seconds.
+   * @template {Request} R
+   * @template {unknown[]} Rest
+   * @param {number} maxAge
+   * @param {(request: R, user: User, ...rest: Rest) => Answer} handler
+   * @returns {(request: R, ...rest: Rest) => Promise<Response>}
+   */
+  recent(maxAge, handler) {
+    const need = recentDemand(maxAge);
+    return (request, ...rest) => this.#serve(request, async (v) => handler(request, await v.required(need), ...rest));
+  }
+
+  /**
+   * Like `required`, but the session must be bound to a device.
+   * @template {Request} R
+   * @template {unknown[]} Rest
+   * @param {(request: R, user: User, ...rest: Rest) => Answer} handler
+   * @returns {(request: R, ...rest: Rest) => Promise<Response>}
+   */
+  bound(handler) {
+    const need = { bound: true };
+    return (request, ...rest) => this.#serve(request, async (v) => handler(request, await v.required(need), ...rest));
   }
 
   /**
@@ -48,6 +75,19 @@ class FetchAuth extends Sessions {
    */
   sameOrigin(handler) {
     return (request, ...rest) => this.#serve(request, () => handler(request, ...rest));
+  }
+
+  /**
+   * Only serves the paths of device-bound sessions. Put it around a router that would not take them to another wrapper.
+   * @template {Request} R
+   * @template {unknown[]} Rest
+   * @param {(request: R, ...rest: Rest) => Answer} handler
+   * @returns {(request: R, ...rest: Rest) => Promise<Response>}
+   */
+  serveBinding(handler) {
+    return async (request, ...rest) => {
+      return this.bindingResponse(incoming(request))?.then(responseOf) ?? handler(request, ...rest);
+    };
   }
 
   /**
@@ -128,11 +168,10 @@ class FetchAuth extends Sessions {
   async #serve(request, handler) {
     const outer = this.#visits.get(request);
     if (outer) return this.#answer(outer, handler);
-    const visit = this.newVisit({
-      method: request.method,
-      url: request.url,
-      header: (name) => request.headers.get(name) ?? (name === "host" ? new URL(request.url).host : undefined),
-    });
+    const asked = incoming(request);
+    const binding = this.bindingResponse(asked);
+    if (binding) return responseOf(await binding);
+    const visit = this.newVisit(asked);
     this.#visits.set(request, visit);
     try {
       return finalized(await this.#answer(visit, handler), visit);
@@ -165,6 +204,21 @@ class FetchAuth extends Sessions {
     if (visit) return visit;
     throw new TypeError("keyquorum: call this inside required, optional or sameOrigin, with the handler's own request");
   }
+}
+
+/**
+ * @param {Request} request
+ * @returns {import("./visit").Incoming}
+ */
+function incoming({ method, url, headers }) {
+  const { host, pathname, search } = new URL(url);
+  const header = (/** @type {string} */ name) => headers.get(name) ?? (name === "host" ? host : undefined);
+  return { method, url: pathname + search, header };
+}
+
+/** @param {import("./wire").DeviceResponse} response */
+function responseOf({ status, headers, body }) {
+  return new Response(body || null, { status, headers });
 }
 
 /**

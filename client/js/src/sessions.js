@@ -1,7 +1,7 @@
 "use strict";
 
 const { backendOf } = require("./backend");
-const { KeyquorumError } = require("./errors");
+const { KeyquorumError, UnavailableError } = require("./errors");
 const { checkNames } = require("./settings");
 const { User } = require("./user");
 const { Visit } = require("./visit");
@@ -11,9 +11,13 @@ const { Visit } = require("./visit");
  * @property {string} session
  * @property {string} label A short description of the browser. It comes from the user: escape it.
  * @property {boolean} current Whether this is the session that asked.
+ * @property {boolean} bound Whether only the device's key can refresh the session.
  * @property {Date} startedAt
  * @property {Date} renewedAt
  */
+
+/** The paths at which a browser registers its device's key, and refreshes with it. They are below the cookies' path. */
+const BINDING = /^[^?]*\/_keyquorum\/device\/(register|refresh)(\?|$)/;
 
 /** The operations that need no request, as in a background job. ExpressAuth and FetchAuth have them too. */
 class Sessions {
@@ -92,6 +96,27 @@ class Sessions {
    */
   newVisit(request) {
     return new Visit(this.#backend, this.#options, request);
+  }
+
+  /**
+   * Returns the response to a request for a path of device-bound sessions, and undefined for any other. Every failure
+   * is a 503, since a 4xx ends the binding.
+   * @protected
+   * @param {import("./visit").Incoming} request
+   * @returns {Promise<import("./wire").DeviceResponse> | undefined}
+   */
+  bindingResponse({ method, url, header }) {
+    if (!BINDING.test(url)) return undefined;
+    return this.#backend.call("device", {
+      method,
+      url,
+      cookie: header("cookie"),
+      secureSessionId: header("sec-secure-session-id"),
+      secureSessionResponse: header("secure-session-response"),
+    }).catch((cause) => {
+      this.report(new UnavailableError("a device cannot register or refresh", { cause }));
+      return { status: 503, headers: [["Retry-After", "1"], ["Cache-Control", "no-store"]], body: "" };
+    });
   }
 
   /**

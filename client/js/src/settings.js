@@ -14,6 +14,7 @@ const { KeyquorumError } = require("./errors");
  *   the server waits up to 30 seconds for such a change to be final.
  * @property {string[]} [trustedOrigins] Other origins that may write and open WebSockets.
  * @property {string} [loginUrl] Where `required` sends a guest who asks for a page. By default it answers 401.
+ *   `recent` sends a user there too, with `prompt=login` in the query.
  * @property {boolean} [echoProxyCookies] Delivers the cookies that a proxy's forward auth has refreshed.
  * @property {(error: unknown) => void} [onError] Gets the failures that the package itself answers with 500 or 503.
  *   The default is `console.error`.
@@ -44,6 +45,15 @@ function misconfigured(field, problem) {
 function checkNames(options, names) {
   const unknown = Object.keys(options).find((name) => !names.includes(name));
   if (unknown !== undefined) throw misconfigured(unknown, `no such option: use one of ${names.join(", ")}`);
+}
+
+/**
+ * Returns the demand for a recent login. A missing age must not become no demand.
+ * @param {number} maxAge
+ */
+function recentDemand(maxAge) {
+  if (!Number.isFinite(maxAge) || maxAge < 1) throw misconfigured("maxAge", "give a number of seconds, such as 300");
+  return { maxAge };
 }
 
 /** @param {Options} options */
@@ -111,4 +121,4 @@ function parseUrl(text) {
   }
 }
 
-module.exports = { addressOf, checkNames, checkOptions, misconfigured, parseUrl, secretOf };
+module.exports = { addressOf, checkNames, checkOptions, misconfigured, parseUrl, recentDemand, secretOf };

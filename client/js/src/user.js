@@ -22,6 +22,16 @@ class User {
      * @readonly
      */
     this.inGrace = wire.inGrace ?? false;
+    /**
+     * When the user logged in, or undefined if that is not known. A refresh does not change it.
+     * @readonly
+     */
+    this.loggedInAt = wire.loggedInAt ? new Date(wire.loggedInAt) : undefined;
+    /**
+     * Whether only the device's key can refresh the session.
+     * @readonly
+     */
+    this.bound = wire.bound ?? false;
     this.#token = wire.token;
   }
 
@@ -35,11 +45,14 @@ class User {
  * Returns a user for unit tests: give it to a handler, or to the option `fakeUser`. No server accepts its token.
  * @param {string} id
  * @param {import("./wire").Claims} [claims]
- * @param {{inGrace?: boolean}} [options] With `inGrace`, a request without grace gets 503.
+ * @param {{inGrace?: boolean, loginAge?: number, bound?: boolean}} [options] With `inGrace`, a request without grace
+ *   gets 503. `loginAge` is in seconds.
  */
 function fakeUser(id, claims = {}, options = {}) {
+  const { inGrace, loginAge = 0, bound } = options;
+  const loggedInAt = new Date(Date.now() - loginAge * 1000).toISOString();
   const expiresAt = new Date(Date.now() + 15 * 60_000).toISOString();
-  return new User({ id, session: "fake", claims, expiresAt, token: "fake", inGrace: options.inGrace });
+  return new User({ id, session: "fake", claims, expiresAt, token: "fake", inGrace, loggedInAt, bound });
 }
 
 module.exports = { User, fakeUser };

@@ -1,7 +1,7 @@
 "use strict";
 
 const { isDeepStrictEqual } = require("node:util");
-const { forbidCaching, pairOf, setsCookie, withCookies, withEcho } = require("./cookies");
+const { forbidCaching, nameOf, pairOf, setsCookie, withCookies, withEcho } = require("./cookies");
 const { KeyquorumError, UnavailableError } = require("./errors");
 const { checkOrigin } = require("./origin");
 const { isPlainRead } = require("./reads");
@@ -9,9 +9,15 @@ const { checkNames } = require("./settings");
 const { User } = require("./user");
 
 /** @typedef {import("./wire").Claims} Claims */
-/** @typedef {{method: string, url: string, header: (name: string) => string | undefined}} Incoming */
 /** @typedef {() => Claims | null | undefined | Promise<Claims | null | undefined>} ClaimsFunction */
 /** @typedef {{sessions: number, note: string}} LogoutResult How many sessions ended; if none, `note` says why. */
+
+/**
+ * @typedef {object} Incoming
+ * @property {string} method
+ * @property {string} url The path and the query, as the browser knows them.
+ * @property {(name: string) => string | undefined} header
+ */
 
 /**
  * @typedef {object} LoginOptions
@@ -75,6 +81,11 @@ class Visit {
     this.#graceChoice ??= true;
   }
 
+  /** Why the browser has not refreshed its bound session. After a login or a logout, that session has ended. */
+  get #skipped() {
+    return this.#lines.length > 0 ? {} : { secureSessionSkipped: this.#request.header("secure-session-skipped") };
+  }
+
   get #allowsGrace() {
     return this.#graceChoice ?? isPlainRead(this.#request);
   }
@@ -91,8 +102,22 @@ class Visit {
     return verdict.guest && !verdict.user ? undefined : userOf(verdict);
   }
 
-  async required() {
-    return userOf(await this.#authenticate());
+  /** @param {import("./wire").Demand} [demand] */
+  async required(demand) {
+    const verdict = await this.#authenticate();
+    const user = userOf(verdict);
+    const refusal = demand && await this.#backend.demand({
+      ...demand,
+      token: user.revealToken(),
+      url: this.#request.url,
+      cookie: this.#browser.cookie,
+      grace: this.#allowsGrace,
+    });
+    if (!refusal) return user;
+    const lines = cookiesOf(refusal.headers);
+    const kept = verdict.setCookie.filter((line) => !lines.map(nameOf).includes(nameOf(line)));
+    this.#verdict = { ...verdict, setCookie: [...kept, ...lines] };
+    throw errorOf(refusal);
   }
 
   async #authenticate() {
@@ -101,8 +126,8 @@ class Visit {
   }
 
   async #ask() {
-    const { header } = this.#request;
-    const question = { ...this.#browser, grace: this.#allowsGrace };
+    const { header, url } = this.#request;
+    const question = { ...this.#browser, ...this.#skipped, url, grace: this.#allowsGrace };
     const echo = this.#options.echoProxyCookies && this.#lines.length === 0 && header("keyquorum-cookie");
     if (!echo || pairOf(echo).endsWith("=")) return (this.#verdict = await this.#backend.authenticate(question));
     const cookie = withCookies(this.#browser.cookie, [echo]);
@@ -119,7 +144,7 @@ class Visit {
     this.checkOrigin();
     checkNames(options, ["claims", "remember", "idle", "maxAge", "ttl"]);
     const { claims, ...rest } = options;
-    const request = { ...this.#browser, ...rest, user: userId };
+    const request = { ...this.#browser, ...this.#skipped, ...rest, user: userId };
     const { user, headers } = typeof claims === "function"
       ? await this.#checkedLogin(call, request, claims)
       : await this.#backend.call(call, { ...request, claims });
@@ -164,8 +189,7 @@ class Visit {
    * @param {import("./wire").HeaderLines} lines
    */
   #changed(lines) {
-    const cookies = lines.filter(([name]) => isSetCookie(name)).map(([, value]) => value);
-    this.#browser = { userAgent: this.#browser.userAgent, cookie: withCookies(this.#browser.cookie, cookies) };
+    this.#browser = { userAgent: this.#browser.userAgent, cookie: withCookies(this.#browser.cookie, cookiesOf(lines)) };
     this.#lines.push(...lines);
     this.#asked = this.#verdict = undefined;
   }
@@ -175,11 +199,13 @@ class Visit {
    * @param {KeyquorumError} error
    * @returns {{status: number, headers: Record<string, string>}}
    */
-  refusal({ status, headers }) {
+  refusal({ code, status, headers }) {
     const { loginUrl } = this.#options;
     const { method, header } = this.#request;
-    if (status === 401 && loginUrl && method === "GET" && header("accept")?.includes("text/html")) {
-      return { status: 303, headers: { Location: loginUrl, "Cache-Control": "no-store" } };
+    const loginHelps = status === 401 && code !== "not_bound"; // a browser that cannot bind would come back as it was
+    if (loginHelps && loginUrl && method === "GET" && header("accept")?.includes("text/html")) {
+      const location = code === "login_not_recent" ? withPrompt(loginUrl) : loginUrl;
+      return { status: 303, headers: { Location: location, "Cache-Control": "no-store" } };
     }
     return { status, headers: { ...headers, "Content-Type": "text/plain", "Cache-Control": "no-store" } };
   }
@@ -214,16 +240,38 @@ function isSetCookie(name) {
   return name.toLowerCase() === "set-cookie";
 }
 
+/** @param {import("./wire").HeaderLines} lines */
+function cookiesOf(lines) {
+  return lines.filter(([name]) => isSetCookie(name)).map(([, value]) => value);
+}
+
+/**
+ * Tells a login page to ask again, and not to send the user back.
+ * @param {string} url
+ */
+function withPrompt(url) {
+  return url.replace(/^[^#]*/, (start) => `${start}${start.includes("?") ? "&" : "?"}prompt=login`);
+}
+
 /**
  * Returns the verdict's user, or throws its refusal.
  * @param {import("./wire").Verdict} verdict
  */
 function userOf({ user, refusal }) {
   if (user) return new User(user);
-  const headers = Object.fromEntries(refusal?.headers.filter(([name]) => !isSetCookie(name)) ?? []);
-  if (refusal?.status === 401) throw new KeyquorumError("invalid_token", "the user is not logged in", { headers });
-  if (refusal?.status === 400) throw new KeyquorumError("invalid_argument", "the tokens are of two users", { headers });
-  throw new UnavailableError("the session cannot be verified", { headers });
+  throw errorOf(refusal ?? { status: 503, headers: [] });
+}
+
+/** @param {import("./wire").Refusal} refusal */
+function errorOf({ status, headers: lines }) {
+  const details = { headers: Object.fromEntries(lines.filter(([name]) => !isSetCookie(name))) };
+  const challenge = lines.find(([name]) => name.toLowerCase() === "www-authenticate")?.[1] ?? "";
+  if (status === 307) return new KeyquorumError("redirect", "the browser must refresh its session first", details);
+  if (challenge.includes("max_age=")) return new KeyquorumError("login_not_recent", "the login is too old", details);
+  if (challenge.includes("acr_values=")) return new KeyquorumError("not_bound", "the session is not bound", details);
+  if (status === 401) return new KeyquorumError("invalid_token", "the user is not logged in", details);
+  if (status === 400) return new KeyquorumError("invalid_argument", "the tokens are of two users", details);
+  return new UnavailableError("the session cannot be verified", details);
 }
 
 /**

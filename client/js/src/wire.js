@@ -4,9 +4,15 @@
 /** @typedef {Record<string, unknown>} Claims The application's own claims, as JSON. */
 /** @typedef {[name: string, value: string][]} HeaderLines */
 /** @typedef {{cookie?: string, authorization?: string, userAgent?: string}} Browser */
-/** @typedef {Browser & {grace: boolean}} Question */
-/** @typedef {{session: string, label: string, current: boolean, startedAt: string, renewedAt: string}} WireDevice */
-/** @typedef {Browser & {user: string, claims?: Claims, remember?: boolean} & Limits} LoginRequest */
+/** @typedef {{secureSessionSkipped?: string}} Skipped */
+/** @typedef {Browser & Skipped & {url: string, grace: boolean}} Question */
+/** @typedef {{maxAge?: number, bound?: boolean}} Demand */
+/** @typedef {{status: number, headers: HeaderLines}} Refusal */
+/** @typedef {{status: number, headers: HeaderLines, body: string}} DeviceResponse */
+/** @typedef {{cookie?: string, secureSessionId?: string, secureSessionResponse?: string}} DeviceHeaders */
+/** @typedef {{startedAt: string, renewedAt: string}} Times */
+/** @typedef {{session: string, label: string, current: boolean, bound: boolean} & Times} WireDevice */
+/** @typedef {Browser & Skipped & {user: string, claims?: Claims, remember?: boolean} & Limits} LoginRequest */
 /** @typedef {{idle?: number, maxAge?: number, ttl?: number}} Limits */
 /** @typedef {{user: WireUser, headers: HeaderLines}} LoginResponse */
 
@@ -18,12 +24,14 @@
  * @property {string} expiresAt
  * @property {string} token
  * @property {boolean} [inGrace]
+ * @property {string | null} [loggedInAt]
+ * @property {boolean} [bound]
  */
 
 /**
  * @typedef {object} Verdict
  * @property {WireUser | null} user
- * @property {{status: number, headers: HeaderLines} | null} refusal
+ * @property {Refusal | null} refusal
  * @property {boolean} guest
  * @property {string[]} setCookie
  * @property {{setCookie: string[], withinMs: number} | null} refreshCookie
@@ -45,6 +53,8 @@
  * The request and the response of each call.
  * @typedef {{
  *   "authenticate": [Question, Verdict],
+ *   "demand": [Demand & {token: string, url: string, cookie?: string, grace: boolean}, {refusal: Refusal | null}],
+ *   "device": [DeviceHeaders & {url: string, method: string}, DeviceResponse],
  *   "login": [LoginRequest, LoginResponse],
  *   "restart-login": [LoginRequest, LoginResponse],
  *   "logout": [Browser, {sessions: number, note: string, headers: HeaderLines}],
@@ -61,6 +71,7 @@
  * @typedef {object} Backend
  * @property {<N extends keyof Calls>(name: N, request: Calls[N][0]) => Promise<Calls[N][1]>} call
  * @property {(question: Question) => Promise<Verdict>} authenticate
+ * @property {(request: Calls["demand"][0]) => Promise<Refusal | null>} demand
  * @property {(token: string) => Promise<import("./watch").Watch>} watch
  */
 

@@ -19,4 +19,8 @@ auth.optional((_request, user) => new Response(user.id));
 auth.endSession("ada");
 
 export const strict: (request: Request, context: { id: number }) => Promise<Response> = auth.refuseGrace(page);
+export const email: typeof page = auth.recent(300, (_request, user) => new Response(user.loggedInAt?.toISOString()));
+export const router: typeof page = auth.serveBinding(page);
+// @ts-expect-error: the age is not optional
+express.recent();
 export const search = auth.allowGrace(auth.required((_request, user) => new Response(user.inGrace ? "old" : "new")));

@@ -19,6 +19,7 @@ export type Outgoing = {
  * @param {Outgoing} headers
  */
 export function forbidCaching(headers: Outgoing): void;
+export function nameOf(line: string): string;
 /**
  * A response's headers, as far as the rules need them. Headers of the Fetch API fit.
  * @typedef {object} Outgoing

@@ -1,6 +1,7 @@
 /// <reference types="node" />
 export type Req = import("node:http").IncomingMessage & {
     user?: import("./user").User;
+    originalUrl?: string;
 };
 export type Res = import("node:http").ServerResponse;
 export type Next = (error?: unknown) => void;
@@ -26,13 +27,27 @@ export type WebSocketServerLike = {
         noServer?: boolean;
     };
 };
-/** Logins for Express 4 and 5. It uses only Node's own request and response. */
+/**
+ * Logins for Express 4 and 5. It uses only Node's own request and response. Each of its middleware also serves the
+ * paths of device-bound sessions.
+ */
 export class ExpressAuth extends Sessions {
     /**
      * Passes only requests with a user, who is then `req.user`. It refuses cross-origin writes.
      * @type {Middleware}
      */
     required: Middleware;
+    /**
+     * Like `required`, but the user must have logged in within the last `maxAge` seconds.
+     * @param {number} maxAge
+     * @returns {Middleware}
+     */
+    recent(maxAge: number): Middleware;
+    /**
+     * Like `required`, but the session must be bound to a device.
+     * @type {Middleware}
+     */
+    bound: Middleware;
     /**
      * Like `required`, but passes a guest, whose `req.user` is undefined. An outage without grace is still a 503.
      * @type {Middleware}
@@ -43,6 +58,12 @@ export class ExpressAuth extends Sessions {
      * @type {Middleware}
      */
     sameOrigin: Middleware;
+    /**
+     * Only serves the paths of device-bound sessions, for an application that mounts no other middleware of this object
+     * before its routes and its CSRF check.
+     * @type {Middleware}
+     */
+    serveBinding: Middleware;
     /**
      * Makes the guards answer 503 in an outage, even if the gateway has `--grace`. It makes no call.
      * @type {Middleware}

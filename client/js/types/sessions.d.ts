@@ -8,17 +8,13 @@ export type Device = {
      * Whether this is the session that asked.
      */
     current: boolean;
+    /**
+     * Whether only the device's key can refresh the session.
+     */
+    bound: boolean;
     startedAt: Date;
     renewedAt: Date;
 };
-/**
- * @typedef {object} Device
- * @property {string} session
- * @property {string} label A short description of the browser. It comes from the user: escape it.
- * @property {boolean} current Whether this is the session that asked.
- * @property {Date} startedAt
- * @property {Date} renewedAt
- */
 /** The operations that need no request, as in a background job. ExpressAuth and FetchAuth have them too. */
 export class Sessions {
     /** @param {import("./settings").Options} [options] */
@@ -66,6 +62,14 @@ export class Sessions {
      * @param {import("./visit").Incoming} request
      */
     protected newVisit(request: import("./visit").Incoming): Visit;
+    /**
+     * Returns the response to a request for a path of device-bound sessions, and undefined for any other. Every failure
+     * is a 503, since a 4xx ends the binding.
+     * @protected
+     * @param {import("./visit").Incoming} request
+     * @returns {Promise<import("./wire").DeviceResponse> | undefined}
+     */
+    protected bindingResponse({ method, url, header }: import("./visit").Incoming): Promise<import("./wire").DeviceResponse> | undefined;
     /**
      * Reports a failure that no framework will see.
      * @protected

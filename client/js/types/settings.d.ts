@@ -30,6 +30,7 @@ export type Options = {
     trustedOrigins?: string[] | undefined;
     /**
      * Where `required` sends a guest who asks for a page. By default it answers 401.
+     * `recent` sends a user there too, with `prompt=login` in the query.
      */
     loginUrl?: string | undefined;
     /**
@@ -73,6 +74,13 @@ export function checkOptions(options: Options): void;
 export function misconfigured(field: string, problem: string): KeyquorumError;
 /** @param {string} text */
 export function parseUrl(text: string): URL | undefined;
+/**
+ * Returns the demand for a recent login. A missing age must not become no demand.
+ * @param {number} maxAge
+ */
+export function recentDemand(maxAge: number): {
+    maxAge: number;
+};
 /** @param {Options} options */
 export function secretOf({ secret }: Options): string;
 import { KeyquorumError } from "./errors";

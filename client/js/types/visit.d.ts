@@ -1,9 +1,4 @@
 export type Claims = import("./wire").Claims;
-export type Incoming = {
-    method: string;
-    url: string;
-    header: (name: string) => string | undefined;
-};
 export type ClaimsFunction = () => Claims | null | undefined | Promise<Claims | null | undefined>;
 /**
  * How many sessions ended; if none, `note` says why.
@@ -11,6 +6,14 @@ export type ClaimsFunction = () => Claims | null | undefined | Promise<Claims | 
 export type LogoutResult = {
     sessions: number;
     note: string;
+};
+export type Incoming = {
+    method: string;
+    /**
+     * The path and the query, as the browser knows them.
+     */
+    url: string;
+    header: (name: string) => string | undefined;
 };
 export type LoginOptions = {
     /**
@@ -50,7 +53,8 @@ export class Visit {
     allowGrace(): void;
     /** Returns the user, or undefined for a guest. */
     optional(): Promise<User | undefined>;
-    required(): Promise<User>;
+    /** @param {import("./wire").Demand} [demand] */
+    required(demand?: import("./wire").Demand | undefined): Promise<User>;
     /**
      * @param {"login" | "restart-login"} call
      * @param {string} userId
@@ -64,7 +68,7 @@ export class Visit {
      * @param {KeyquorumError} error
      * @returns {{status: number, headers: Record<string, string>}}
      */
-    refusal({ status, headers }: KeyquorumError): {
+    refusal({ code, status, headers }: KeyquorumError): {
         status: number;
         headers: Record<string, string>;
     };

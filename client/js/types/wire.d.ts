@@ -8,17 +8,42 @@ export type Browser = {
     authorization?: string;
     userAgent?: string;
 };
-export type Question = Browser & {
+export type Skipped = {
+    secureSessionSkipped?: string;
+};
+export type Question = Browser & Skipped & {
+    url: string;
     grace: boolean;
+};
+export type Demand = {
+    maxAge?: number;
+    bound?: boolean;
+};
+export type Refusal = {
+    status: number;
+    headers: [name: string, value: string][];
+};
+export type DeviceResponse = {
+    status: number;
+    headers: [name: string, value: string][];
+    body: string;
+};
+export type DeviceHeaders = {
+    cookie?: string;
+    secureSessionId?: string;
+    secureSessionResponse?: string;
+};
+export type Times = {
+    startedAt: string;
+    renewedAt: string;
 };
 export type WireDevice = {
     session: string;
     label: string;
     current: boolean;
-    startedAt: string;
-    renewedAt: string;
-};
-export type LoginRequest = Browser & {
+    bound: boolean;
+} & Times;
+export type LoginRequest = Browser & Skipped & {
     user: string;
     claims?: Claims;
     remember?: boolean;
@@ -39,13 +64,12 @@ export type WireUser = {
     expiresAt: string;
     token: string;
     inGrace?: boolean | undefined;
+    loggedInAt?: string | null | undefined;
+    bound?: boolean | undefined;
 };
 export type Verdict = {
     user: WireUser | null;
-    refusal: {
-        status: number;
-        headers: HeaderLines;
-    } | null;
+    refusal: Refusal | null;
     guest: boolean;
     setCookie: string[];
     refreshCookie: {
@@ -86,6 +110,18 @@ export type ClaimsResult = {
  */
 export type Calls = {
     "authenticate": [Question, Verdict];
+    "demand": [Demand & {
+        token: string;
+        url: string;
+        cookie?: string;
+        grace: boolean;
+    }, {
+        refusal: Refusal | null;
+    }];
+    "device": [DeviceHeaders & {
+        url: string;
+        method: string;
+    }, DeviceResponse];
     "login": [LoginRequest, LoginResponse];
     "restart-login": [LoginRequest, LoginResponse];
     "logout": [Browser, {
@@ -120,14 +156,21 @@ export type Calls = {
 export type Backend = {
     call: <N extends keyof Calls>(name: N, request: Calls[N][0]) => Promise<Calls[N][1]>;
     authenticate: (question: Question) => Promise<Verdict>;
+    demand: (request: Calls["demand"][0]) => Promise<Refusal | null>;
     watch: (token: string) => Promise<import("./watch").Watch>;
 };
 /** @typedef {Record<string, unknown>} Claims The application's own claims, as JSON. */
 /** @typedef {[name: string, value: string][]} HeaderLines */
 /** @typedef {{cookie?: string, authorization?: string, userAgent?: string}} Browser */
-/** @typedef {Browser & {grace: boolean}} Question */
-/** @typedef {{session: string, label: string, current: boolean, startedAt: string, renewedAt: string}} WireDevice */
-/** @typedef {Browser & {user: string, claims?: Claims, remember?: boolean} & Limits} LoginRequest */
+/** @typedef {{secureSessionSkipped?: string}} Skipped */
+/** @typedef {Browser & Skipped & {url: string, grace: boolean}} Question */
+/** @typedef {{maxAge?: number, bound?: boolean}} Demand */
+/** @typedef {{status: number, headers: HeaderLines}} Refusal */
+/** @typedef {{status: number, headers: HeaderLines, body: string}} DeviceResponse */
+/** @typedef {{cookie?: string, secureSessionId?: string, secureSessionResponse?: string}} DeviceHeaders */
+/** @typedef {{startedAt: string, renewedAt: string}} Times */
+/** @typedef {{session: string, label: string, current: boolean, bound: boolean} & Times} WireDevice */
+/** @typedef {Browser & Skipped & {user: string, claims?: Claims, remember?: boolean} & Limits} LoginRequest */
 /** @typedef {{idle?: number, maxAge?: number, ttl?: number}} Limits */
 /** @typedef {{user: WireUser, headers: HeaderLines}} LoginResponse */
 /**
@@ -138,11 +181,13 @@ export type Backend = {
  * @property {string} expiresAt
  * @property {string} token
  * @property {boolean} [inGrace]
+ * @property {string | null} [loggedInAt]
+ * @property {boolean} [bound]
  */
 /**
  * @typedef {object} Verdict
  * @property {WireUser | null} user
- * @property {{status: number, headers: HeaderLines} | null} refusal
+ * @property {Refusal | null} refusal
  * @property {boolean} guest
  * @property {string[]} setCookie
  * @property {{setCookie: string[], withinMs: number} | null} refreshCookie
@@ -162,6 +207,8 @@ export type Backend = {
  * The request and the response of each call.
  * @typedef {{
  *   "authenticate": [Question, Verdict],
+ *   "demand": [Demand & {token: string, url: string, cookie?: string, grace: boolean}, {refusal: Refusal | null}],
+ *   "device": [DeviceHeaders & {url: string, method: string}, DeviceResponse],
  *   "login": [LoginRequest, LoginResponse],
  *   "restart-login": [LoginRequest, LoginResponse],
  *   "logout": [Browser, {sessions: number, note: string, headers: HeaderLines}],
@@ -177,6 +224,7 @@ export type Backend = {
  * @typedef {object} Backend
  * @property {<N extends keyof Calls>(name: N, request: Calls[N][0]) => Promise<Calls[N][1]>} call
  * @property {(question: Question) => Promise<Verdict>} authenticate
+ * @property {(request: Calls["demand"][0]) => Promise<Refusal | null>} demand
  * @property {(token: string) => Promise<import("./watch").Watch>} watch
  */
 /** @type {Verdict} The verdict on a request that has no credentials at all. */

@@ -8,7 +8,7 @@ const auth = new ExpressAuth({ timeoutMs: 8000 });
 const roles = new Map();
 const app = express();
 
-const me = ({ user }) => ({ user: user.id, session: user.session, role: user.claims.role, inGrace: user.inGrace });
+const me = ({ user }) => ({ ...user, user: user.id, role: user.claims.role });
 const pass = async (gate) => gate && (await fetch(gate)).arrayBuffer();
 const json = (handler) => auth.handle(async (req, res) => res.json((await handler(req, res)) ?? {}));
 
@@ -35,6 +35,8 @@ app.get("/me", auth.required, cacheable, json(me));
 app.get("/slow", auth.required, cacheable, json((req) => pass(req.query.gate).then(() => me(req))));
 app.get("/strict", auth.refuseGrace, auth.required, json(me));
 app.post("/search", auth.allowGrace, auth.required, json(me));
+app.get("/recent", auth.recent(300), json(me));
+app.get("/bound", auth.bound, json(me));
 
 app.post("/login", auth.optional, json(async (req, res) => {
   const { user, remember, ttl, gate } = req.query;
