@@ -39,12 +39,13 @@ type answer struct {
 	User, Session, Role, Note, Token string
 	Sessions                         int
 	Devices                          []device
-	InGrace                          bool
+	InGrace, Bound                   bool
+	LoggedInAt                       time.Time
 }
 
 type device struct {
 	Session, Label string
-	Current        bool
+	Current, Bound bool
 }
 
 type response struct {

@@ -6,6 +6,7 @@ package conformance
 
 import (
 	"os"
+	"slices"
 	"sync"
 	"testing"
 
@@ -14,12 +15,14 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testkit.RealTime(m)) }
 
-var checks = []struct {
+type check struct {
 	name string
 	run  func(*site)
 	// rotation marks the checks whose course changes if a refresh replaces the refresh cookie, or the API is a gateway's.
 	rotation bool
-}{
+}
+
+var checks = []check{
 	{"guests", (*site).guests, false},
 	{"credentials", (*site).credentials, false},
 	{"refresh and cache headers", (*site).refresh, true},
@@ -56,22 +59,24 @@ func TestWithRotation(t *testing.T) {
 }
 
 // forEachFramework runs all frameworks at once, whatever -parallel says: most of their time is spent waiting.
-func forEachFramework(t *testing.T, test func(*testing.T, framework)) {
+func forEachFramework(t *testing.T, test func(*testing.T, framework), more ...framework) {
 	t.Helper()
 	testkit.Full(t)
 	t.Parallel()
 	var all sync.WaitGroup
-	for _, f := range frameworks {
+	for _, f := range slices.Concat(frameworks, more) {
 		all.Go(func() { t.Run(f.name, func(t *testing.T) { test(t, f) }) })
 	}
 	all.Wait()
 }
 
 func (s *site) check() {
+	s.run(slices.DeleteFunc(slices.Clone(checks), func(c check) bool { return s.rotates() && !c.rotation }))
+}
+
+func (s *site) run(checks []check) {
 	for _, c := range checks {
-		if c.rotation || !s.rotates() {
-			s.Run(c.name, func(t *testing.T) { c.run(&site{t, s.backend, s.address, s.usesAPI}) })
-		}
+		s.Run(c.name, func(t *testing.T) { c.run(&site{t, s.backend, s.address, s.usesAPI}) })
 	}
 }
 

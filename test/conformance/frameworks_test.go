@@ -40,6 +40,9 @@ var frameworks = []framework{
 	{"Express", node, "client/js/test/conformance/app.js"},
 }
 
+// fetchHandler has only the routes of TestWithBinding. It shares the rest of its code with Express.
+var fetchHandler = framework{"Fetch", node, "client/js/test/conformance/fetch.js"}
+
 func goProgram(t testing.TB, folder string) *exec.Cmd {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "app")

@@ -37,6 +37,8 @@ func serve(port string) error {
 	mux.Handle("GET /slow", kq.Require(route(me)))
 	mux.Handle("GET /strict", kq.WithGrace(client.GraceNever).Require(route(me)))
 	mux.Handle("POST /search", kq.WithGrace(client.GraceForAllMethods).Require(route(me)))
+	mux.Handle("GET /recent", kq.RequireRecent(5*time.Minute, route(me)))
+	mux.Handle("GET /bound", kq.RequireBound(route(me)))
 	mux.Handle("POST /login", kq.Optional(route(a.logIn)))
 	mux.Handle("POST /logout", route(a.logOut))
 	mux.Handle("POST /password", kq.Require(route(a.changePassword)))
@@ -45,9 +47,8 @@ func serve(port string) error {
 	mux.Handle("POST /devices/end", kq.Require(route(a.endDevice)))
 	mux.Handle("POST /devices/end-others", kq.Require(route(a.endOthers)))
 	mux.Handle("GET /events", kq.Require(http.HandlerFunc(a.events)))
-	server := http.Server{
-		Addr: "127.0.0.1:" + port, Handler: http.NewCrossOriginProtection().Handler(hurried(mux)), ReadHeaderTimeout: time.Minute,
-	}
+	handler := hurried(kq.ServeBinding(http.NewCrossOriginProtection().Handler(mux)))
+	server := http.Server{Addr: "127.0.0.1:" + port, Handler: handler, ReadHeaderTimeout: time.Minute}
 	return server.ListenAndServe()
 }
 
@@ -126,7 +127,9 @@ func me(w http.ResponseWriter, r *http.Request) (object, error) {
 	var c claims
 	v := client.FromContext(r.Context())
 	err := errors.Join(passGate(r), v.Claims(&c))
-	return object{"user": v.User, "session": v.Session, "role": c.Role, "inGrace": v.InGrace}, err
+	return object{
+		"user": v.User, "session": v.Session, "role": c.Role, "inGrace": v.InGrace, "loggedInAt": v.LoggedInAt, "bound": v.Bound,
+	}, err
 }
 
 // claimsOf reads a user's role. Its first call then waits at the request's gate.
@@ -181,7 +184,7 @@ func (a *app) devices(_ http.ResponseWriter, r *http.Request) (object, error) {
 	all, err := a.kq.Devices(r.Context(), client.FromContext(r.Context()))
 	list := make([]object, len(all))
 	for i, d := range all {
-		list[i] = object{"session": d.ID, "label": d.Label, "current": d.Current}
+		list[i] = object{"session": d.ID, "label": d.Label, "current": d.Current, "bound": d.Bound}
 	}
 	return object{"devices": list}, err
 }
