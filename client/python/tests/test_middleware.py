@@ -164,7 +164,8 @@ def test_a_failed_call_does_not_end_a_binding(site, status):
 def test_flask_below_a_prefix():
     with scripted(echo_url) as (client, _):
         web = flask_site(client)
-        assert web.post(REFRESH_PATH, base_url="http://localhost/shop").text == "/shop" + REFRESH_PATH
+        base = "https://shop.test:8443/shop"
+        assert web.post(REFRESH_PATH, base_url=base).text == base + REFRESH_PATH
         middleware = web.application.wsgi_app
         middleware.app = ProxyFix(middleware.app, x_prefix=1)
         response = web.get("/me?a=%2F+b", headers={"Cookie": "a=b", "X-Forwarded-Prefix": "/a?b"})

@@ -34,9 +34,9 @@ class Browser:
     ) -> None:
         self.client = client
         self._header, self._url = header, url
-        self._skipped = header("secure-session-skipped") or None
         self._credentials = {
             "cookie": header("cookie"), "authorization": header("authorization"), "userAgent": header("user-agent"),
+            "secureSessionSkipped": header("secure-session-skipped"),
         }
         self._plain_read = plain_read
         self._grace_choice: bool | None = None  # the application's
@@ -215,10 +215,7 @@ class Browser:
             raise self._failure
 
     def _question(self) -> JSON:
-        return {
-            **self._credentials, "secureSessionSkipped": self._skipped, "url": self._url() or None,
-            "grace": self._allows_grace(),
-        }
+        return {**self._credentials, "url": self._url() or None, "grace": self._allows_grace()}
 
     async def _authenticate(self) -> JSON:
         if self._answer is None and self._failure is None:
@@ -270,8 +267,7 @@ class Browser:
             raise
         for _ in range(_LOGIN_ATTEMPTS):
             answer = await self.client._post(
-                call, user=user, claims=claims, remember=remember, secureSessionSkipped=self._skipped, **seconds,
-                **self._credentials,
+                call, user=user, claims=claims, remember=remember, **seconds, **self._credentials,
             )
             session = answer["user"]["session"]
             try:

@@ -15,6 +15,8 @@ from ._watch import Watch
 
 __all__ = ["Fake", "fake_user"]
 
+_HEADERS = "cookie", "authorization", "userAgent", "secureSessionSkipped"
+
 
 class Fake:
     """One browser's login. calls has the name and the fields of each operation but watches and guards."""
@@ -67,7 +69,7 @@ class Fake:
             return self._demand(fields["maxAge"], fields["bound"])
         if name == "device":
             raise Misconfigured("a fake user has no device: test that with `keyquorum dev --bind-sessions`")
-        given = {k: v for k, v in fields.items() if v is not None and k not in ("cookie", "authorization", "userAgent")}
+        given = {k: v for k, v in fields.items() if v is not None and k not in _HEADERS}
         self.calls.append((name, given))
         if name == "end-session" and not given.get("session"):
             raise InvalidArgument("session is required", field="session")
