@@ -107,9 +107,11 @@ class Sessions {
    */
   bindingResponse({ method, url, header }) {
     if (!BINDING.test(url)) return undefined;
+    // A binding for several subdomains names the port, unless that is the default.
+    const withPort = url.startsWith("/") && /^[a-z0-9.-]+:\d+$/i.test(header("host") ?? "");
     return this.#backend.call("device", {
       method,
-      url,
+      url: withPort ? `https://${header("host")}${url}` : url,
       cookie: header("cookie"),
       secureSessionId: header("sec-secure-session-id"),
       secureSessionResponse: header("secure-session-response"),

@@ -63,6 +63,7 @@ class Visit {
       cookie: header("cookie"),
       authorization: header("authorization"),
       userAgent: header("user-agent"),
+      secureSessionSkipped: header("secure-session-skipped"),
     };
   }
 
@@ -79,11 +80,6 @@ class Visit {
   /** Lets the request be served in grace whatever its method, unless that is refused. */
   allowGrace() {
     this.#graceChoice ??= true;
-  }
-
-  /** Why the browser has not refreshed its bound session. After a login or a logout, that session has ended. */
-  get #skipped() {
-    return this.#lines.length > 0 ? {} : { secureSessionSkipped: this.#request.header("secure-session-skipped") };
   }
 
   get #allowsGrace() {
@@ -127,7 +123,7 @@ class Visit {
 
   async #ask() {
     const { header, url } = this.#request;
-    const question = { ...this.#browser, ...this.#skipped, url, grace: this.#allowsGrace };
+    const question = { ...this.#browser, url, grace: this.#allowsGrace };
     const echo = this.#options.echoProxyCookies && this.#lines.length === 0 && header("keyquorum-cookie");
     if (!echo || pairOf(echo).endsWith("=")) return (this.#verdict = await this.#backend.authenticate(question));
     const cookie = withCookies(this.#browser.cookie, [echo]);
@@ -144,7 +140,7 @@ class Visit {
     this.checkOrigin();
     checkNames(options, ["claims", "remember", "idle", "maxAge", "ttl"]);
     const { claims, ...rest } = options;
-    const request = { ...this.#browser, ...this.#skipped, ...rest, user: userId };
+    const request = { ...this.#browser, ...rest, user: userId };
     const { user, headers } = typeof claims === "function"
       ? await this.#checkedLogin(call, request, claims)
       : await this.#backend.call(call, { ...request, claims });

@@ -25,19 +25,20 @@ const sites = {
     const show = (_, user) => Response.json(user);
     const routes = { "/shop/recent": auth.recent(60, show), "/shop/bound": auth.bound(show) };
     const route = (request) => routes[new URL(request.url).pathname]?.(request) ?? new Response("", { status: 404 });
-    return new Browser("http://shop.test/shop", auth.serveBinding(route));
+    return new Browser("http://shop.test:8443/shop", auth.serveBinding(route));
   },
 };
 
 for (const [name, site] of Object.entries(sites)) {
-  it(`${name}: the gateway gets the URL with its prefix`, async (t) => {
+  it(`${name}: the gateway gets the URL with its prefix and port`, async (t) => {
     const headers = [["Set-Cookie", "a=1"], ["Set-Cookie", "b=2"]];
     const api = await mockApi(t, ({ name, body: { url } }) => (name === "device"
       ? { status: 200, headers, body: url }
       : verdict({ user: null, refusal: { status: 307, headers: [["Location", url]] } })));
     const browser = await site(t, { ...api.options, loginUrl: "/login" });
     const response = await browser.post(REFRESH);
-    assert.deepEqual([await response.text(), setCookies(response)], [`/shop${REFRESH}`, ["a=1", "b=2"]]);
+    const url = browser.base.replace("http:", "https:") + REFRESH;
+    assert.deepEqual([await response.text(), setCookies(response)], [url, ["a=1", "b=2"]]);
     assert.equal((await browser.get("/bound?a=%2F", PAGE)).headers.get("location"), "/shop/bound?a=%2F");
     assert.equal(await browser.status(`/other?next=${REFRESH}`), 404);
   });

@@ -7,11 +7,9 @@ export type Browser = {
     cookie?: string;
     authorization?: string;
     userAgent?: string;
-};
-export type Skipped = {
     secureSessionSkipped?: string;
 };
-export type Question = Browser & Skipped & {
+export type Question = Browser & {
     url: string;
     grace: boolean;
 };
@@ -43,7 +41,7 @@ export type WireDevice = {
     current: boolean;
     bound: boolean;
 } & Times;
-export type LoginRequest = Browser & Skipped & {
+export type LoginRequest = Browser & {
     user: string;
     claims?: Claims;
     remember?: boolean;
@@ -161,16 +159,15 @@ export type Backend = {
 };
 /** @typedef {Record<string, unknown>} Claims The application's own claims, as JSON. */
 /** @typedef {[name: string, value: string][]} HeaderLines */
-/** @typedef {{cookie?: string, authorization?: string, userAgent?: string}} Browser */
-/** @typedef {{secureSessionSkipped?: string}} Skipped */
-/** @typedef {Browser & Skipped & {url: string, grace: boolean}} Question */
+/** @typedef {{cookie?: string, authorization?: string, userAgent?: string, secureSessionSkipped?: string}} Browser */
+/** @typedef {Browser & {url: string, grace: boolean}} Question */
 /** @typedef {{maxAge?: number, bound?: boolean}} Demand */
 /** @typedef {{status: number, headers: HeaderLines}} Refusal */
 /** @typedef {{status: number, headers: HeaderLines, body: string}} DeviceResponse */
 /** @typedef {{cookie?: string, secureSessionId?: string, secureSessionResponse?: string}} DeviceHeaders */
 /** @typedef {{startedAt: string, renewedAt: string}} Times */
 /** @typedef {{session: string, label: string, current: boolean, bound: boolean} & Times} WireDevice */
-/** @typedef {Browser & Skipped & {user: string, claims?: Claims, remember?: boolean} & Limits} LoginRequest */
+/** @typedef {Browser & {user: string, claims?: Claims, remember?: boolean} & Limits} LoginRequest */
 /** @typedef {{idle?: number, maxAge?: number, ttl?: number}} Limits */
 /** @typedef {{user: WireUser, headers: HeaderLines}} LoginResponse */
 /**
