@@ -13,6 +13,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client/clienttest"
 	"github.com/keyquorum/keyquorum/internal/softkey"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 const (
@@ -25,14 +26,14 @@ const (
 func TestWithBinding(t *testing.T) {
 	forEachFramework(t, func(t *testing.T, f framework) {
 		const timeout = "2s"
-		b := startGatewayWith(t, clienttest.Settings{DefaultTTL: boundTTL, NoLeases: true}, "--bind-sessions", "--timeout", timeout)
+		b := startGatewayWith(t, clienttest.Settings{DefaultTTL: boundTTL}, "--bind-sessions", "--timeout", timeout)
 		b.env = append(b.env, "KEYQUORUM_BIND_SESSIONS=true", "TIMEOUT="+timeout)
 		f.serve(t, b).run([]check{
-			{name: "copied cookies", run: (*site).copiedCookies},
-			{name: "a browser without a key", run: (*site).browserWithoutKey},
 			{name: "changed claims", run: (*site).boundClaims},
 			{name: "a switch of user", run: (*site).boundSwitch},
+			{name: "copied cookies", run: (*site).copiedCookies},
 			{name: "a recent login", run: (*site).recentLogin},
+			{name: "a browser without a key", run: (*site).browserWithoutKey},
 			{name: "an outage", run: (*site).boundOutage},
 		})
 	}, fetchHandler)
@@ -110,6 +111,13 @@ func (h *keyHolder) skipping(without ...string) *browser {
 	return b
 }
 
+// advance moves the cluster's clock, and waits until the application knows: only then does path have that status.
+func (b *browser) advance(d time.Duration, path string, status int) {
+	b.Helper()
+	b.cluster.Advance(d)
+	testkit.Await(b, "the new time", func() bool { return (<-send(b.request(http.MethodGet, path))).status == status })
+}
+
 // isSentBack checks that a response makes the browser repeat its request without the access cookie.
 func (b *browser) isSentBack(res response) {
 	b.Helper()
@@ -151,7 +159,7 @@ func (s *site) copiedCookies() {
 	thief.is(ada)
 	s.wasNoToken(thief.call(thief.refreshURL, proof, http.StatusForbidden))
 	s.wasNoToken(thief.call(thief.refreshURL, thief.key.Proof(thief.challenge()), http.StatusServiceUnavailable))
-	s.cluster.Advance(boundTTL + time.Minute)
+	thief.advance(2*boundTTL, "/me", http.StatusTemporaryRedirect)
 	thief.isSentBack(thief.get("/me", http.StatusTemporaryRedirect))
 	s.wasNoToken(thief.get("/me", http.StatusUnauthorized))
 	if user := thief.get("/public", http.StatusOK).User; user != "" {
@@ -164,15 +172,15 @@ func (s *site) copiedCookies() {
 	skipping := owner.skipping(refreshCookie)
 	skipping.get("/public", http.StatusServiceUnavailable)
 	owner.post("/logout", http.StatusOK)
-	s.wasNoToken(owner.callEnded())
+	owner.isUnbound()
 	skipping.get("/public", http.StatusOK)
 	s.hasSessions(ada, 1)
 }
 
-// callEnded checks that the refresh path tells the browser to forget its key.
-func (h *keyHolder) callEnded() response {
+// isUnbound checks that the refresh path tells the browser to forget its key.
+func (h *keyHolder) isUnbound() {
 	h.Helper()
-	return h.call(h.refreshURL, "", http.StatusUnauthorized)
+	h.wasNoToken(h.call(h.refreshURL, "", http.StatusUnauthorized))
 }
 
 func (s *site) wasNoToken(res response) {
@@ -210,13 +218,14 @@ func (s *site) boundClaims() {
 func (s *site) boundSwitch() {
 	ada, bob := newUser(), newUser()
 	first := s.browser().bind(ada)
-	s.Log("a login that cannot end the first session is refused")
+	s.Log("a login or logout that cannot end the first session is refused")
+	first.skipping(refreshCookie).post("/logout", http.StatusServiceUnavailable)
 	first.skipping(refreshCookie).post("/login?user="+bob, http.StatusServiceUnavailable)
 	s.hasSessions(bob, 0)
 
 	delete(first.jar, accessCookie)
 	second := first.bind(bob)
-	s.wasNoToken(first.callEnded())
+	first.isUnbound()
 	s.hasSessions(ada, 0)
 	second.is(bob)
 }
@@ -226,7 +235,7 @@ func (s *site) recentLogin() {
 	b, h := s.logIn(ada), s.browser().bind(ada)
 	began := b.get("/recent", http.StatusOK).LoggedInAt
 	h.get("/recent", http.StatusOK)
-	s.cluster.Advance(tooOld)
+	b.advance(tooOld, "/recent", http.StatusUnauthorized)
 	const maxAge = `max_age="?300\b`
 	b.wasSent(b.lacks("/recent", maxAge))
 
