@@ -167,7 +167,8 @@ func boundPage(t *testing.T) (http.Handler, *client.Client, *clienttest.Cluster)
 	t.Helper()
 	cluster := clienttest.NewWith(t, clienttest.Settings{NoLeases: true})
 	kq := cluster.Client(client.Config{CookieName: "s", BindSessions: true})
-	return kq.RequireBound(whoami), kq, cluster
+	page := kq.RequireBound(whoami)
+	return page, kq, cluster
 }
 
 func TestABrowserHasTimeToBindItsSession(t *testing.T) {

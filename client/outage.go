@@ -50,7 +50,7 @@ type grace struct {
 	refreshed refusals
 	// prompted has the cookies of bound sessions that the browser was prompted to refresh.
 	prompted refusals
-	wakeup    chan struct{}
+	wakeup   chan struct{}
 
 	mu sync.Mutex
 	// answers counts the signs that there is a cluster.

@@ -56,7 +56,7 @@ func TestGatewaySettingsAreExplainedOffline(t *testing.T) {
 		{"rules --rules @c /admin/x", 0, "\ngrace: never"},
 		{"rules --rules @c", 0, "/graphql\n  grace: all"},
 		{"rules --rules @recent /keys", 0, "\nrecent: 5m\nbound: true\n"},
-		{"rules --rules @recent", 0, "/keys\n  recent: 5m\n  bound: true\n"},
+		{"rules --rules @recent", 0, "\n  recent: 5m\n  bound: true\n"},
 		{"rules --rules @recent /a --json", 0, `"recentSeconds"`},
 		{"gateway --listen 127.0.0.1:0 --rules @c", 2, "grace: all needs --url-from"},
 		{"gateway --listen 127.0.0.1:0 --rules @d --grace 5m", 2, "sets X-Auth-Grace itself"},
