@@ -48,3 +48,14 @@ func TestARuleDemandsABoundSession(t *testing.T) {
 	r.contains(auth(bound.GetToken()), "200 ", "x-auth-user:[ada]")
 	r.contains(auth(r.logIn("shop", "ada").Reveal()), "401 ", `acr_values="device-bound"`, "x-auth-user:[]")
 }
+
+func TestARuleGivesABrowserTimeToBind(t *testing.T) {
+	t.Parallel()
+	r := start(t, demandingRules, refreshing, binding, fromPath, withApp)
+	auth := func(cookies string) string { return dump(r.ask("GET", "/auth/keys?page=2", "", "Cookie", cookies)) }
+	got := auth(refreshCookie(r.logIn("shop", "ada")))
+	r.contains(got, "307 ", "Location:[/keys?page=2]", "Set-Cookie:[session=;", "X-Auth-User:[]")
+	r.lacks(got, "Keyquorum-", "session=ey")
+	b := r.bind(r.postToListener, "session")
+	r.contains(auth(b.cookies()), "200 ")
+}
