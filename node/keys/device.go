@@ -30,7 +30,7 @@ func (s *Service) offerBinding(res *v1.LoginResponse, session *openSession) {
 // Register stores a browser's key.
 func (s *Service) Register(ctx context.Context, req *v1.RegisterRequest) (*v1.RegisterResponse, error) {
 	c, err := readClaim("", req.GetProof())
-	if err = s.refuseClaim(ctx, c, err); err != nil {
+	if err := s.refuseClaim(ctx, c, err); err != nil {
 		return nil, err
 	}
 	return rpc.AtLeader(ctx, s.cfg.Leader, req, func(ctx context.Context, _ *v1.RegisterRequest) (*v1.RegisterResponse, error) {
@@ -90,7 +90,7 @@ func (s *Service) RefreshBound(ctx context.Context, req *v1.RefreshBoundRequest)
 	if err == nil {
 		c.request = req
 	}
-	if err = s.refuseClaim(ctx, c, err); err != nil {
+	if err := s.refuseClaim(ctx, c, err); err != nil {
 		return nil, err
 	}
 	return rpc.AtLeader(ctx, s.cfg.Leader, req, func(ctx context.Context, req *v1.RefreshBoundRequest) (*v1.RefreshBoundResponse, error) {

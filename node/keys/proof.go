@@ -33,7 +33,8 @@ func parseHandle(raw string) (token.Refresh, bool) {
 
 // readClaim reads a refresh, or without a token a registration, whose challenge locates the session.
 func readClaim(raw, proof string) (*claim, error) {
-	c, ok := &claim{raw: raw}, false
+	var ok bool
+	c := &claim{raw: raw}
 	if raw == "" {
 		if c.proof, c.malformed = token.ParseProof(token.Registration, proof); c.malformed != nil {
 			return nil, wrongProof(c.malformed)
