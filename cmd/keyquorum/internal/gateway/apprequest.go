@@ -76,32 +76,43 @@ func (q *appRequest) read(call appCall) error {
 	return nil
 }
 
-func (q *appRequest) readField(s *strictjson.Scanner, name string) (ok bool) {
+// textField returns the field for a name whose value is any string; nil for other names.
+func (q *appRequest) textField(name string) *string {
 	switch name {
 	case "audience":
-		q.audience, ok = s.String()
+		return &q.audience
 	case "cookieName":
-		q.cookieName, ok = s.String()
+		return &q.cookieName
 	case "cookie":
-		q.cookie, ok = s.String()
+		return &q.cookie
 	case "authorization":
-		q.authorization, ok = s.String()
+		return &q.authorization
 	case "userAgent":
-		q.userAgent, ok = s.String()
+		return &q.userAgent
 	case "secureSessionId":
-		q.deviceID, ok = s.String()
+		return &q.deviceID
 	case "secureSessionResponse":
-		q.proof, ok = s.String()
+		return &q.proof
 	case "secureSessionSkipped":
-		q.skipped, ok = s.String()
+		return &q.skipped
 	case "url":
-		q.url, ok = s.String()
+		return &q.url
+	case "token":
+		return &q.token
+	}
+	return nil
+}
+
+func (q *appRequest) readField(s *strictjson.Scanner, name string) (ok bool) {
+	if field := q.textField(name); field != nil {
+		*field, ok = s.String()
+		return ok
+	}
+	switch name {
 	case "method":
 		q.method, ok = readName(s)
 	case "bound":
 		q.bound, ok = readBool(s)
-	case "token":
-		q.token, ok = s.String()
 	case "user":
 		q.user, ok = readName(s)
 	case "session":
@@ -152,8 +163,12 @@ func (q *appRequest) browser() *http.Request {
 	r := q.r.WithContext(q.r.Context())
 	r.Header, r.RequestURI = http.Header{}, headerBytes(q.url)
 	for _, line := range [][2]string{
-		{"Cookie", q.cookie}, {"Authorization", q.authorization}, {"User-Agent", q.userAgent},
-		{"Sec-Secure-Session-Id", q.deviceID}, {"Secure-Session-Response", q.proof}, {"Secure-Session-Skipped", q.skipped},
+		{"Cookie", q.cookie},
+		{"Authorization", q.authorization},
+		{"User-Agent", q.userAgent},
+		{"Sec-Secure-Session-Id", q.deviceID},
+		{"Secure-Session-Response", q.proof},
+		{"Secure-Session-Skipped", q.skipped},
 	} {
 		if line[1] != "" {
 			r.Header[line[0]] = []string{headerBytes(line[1])}

@@ -75,7 +75,7 @@ func checkRedirect(header http.Header, uri string) int {
 
 // forGuard returns the proxy's request as a guard must see it. uri is the path and query of the client's request.
 func (c *Config) forGuard(r *http.Request, uri string) *http.Request {
-	r.RequestURI = uri // in place, as a copy would slow every request
+	r.RequestURI = uri                                    // in place, as a copy would slow every request
 	if strings.Contains(r.URL.Path, client.BindingPath) { // the guard could serve it, and its 200 would admit the request
 		r = r.WithContext(r.Context())
 		r.URL = &url.URL{Path: "/auth"}

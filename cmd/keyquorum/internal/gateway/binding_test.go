@@ -179,8 +179,9 @@ func TestAuthOpensOnlyTheTwoPaths(t *testing.T) {
 	} {
 		r.contains(dump(r.ask("POST", "/auth"+page, "", "X-Forwarded-Uri", refreshPath)), "401 ")
 	}
-	// Without --url-from, the header may be the client's.
-	r.contains(dump(r.sibling().ask("POST", "/auth", "", "X-Forwarded-Uri", refreshPath)), "401 ")
+	for _, url := range []string{"/auth", "/auth" + refreshPath} { // without --url-from, no source is trusted
+		r.contains(dump(r.sibling().ask("POST", url, "", "X-Forwarded-Uri", refreshPath)), "401 ")
+	}
 	forwarded := r.sibling(func(c *gateway.Config) { c.URLFrom, c.Client.CookiePath = gateway.FromForwardedURI, "/app" })
 	for page, want := range map[string]string{"/app" + refreshPath: "200 ", refreshPath: "401 "} {
 		r.contains(dump(forwarded.ask("HEAD", "/auth", "", "X-Forwarded-Host", "shop.example", "X-Forwarded-Uri", page)), want)
@@ -257,7 +258,8 @@ func TestAnApplicationServesABoundBrowser(t *testing.T) {
 
 	b := r.bind(r.postToApp, "session")
 	user := r.call("authenticate", fields{"cookie": b.cookies()}).User
-	if began := b.login.User; !user.Bound || began.Bound || user.LoggedInAt != began.LoggedInAt || time.Since(user.LoggedInAt) > time.Minute {
+	began := b.login.User
+	if !user.Bound || began.Bound || !user.LoggedInAt.Equal(began.LoggedInAt) || time.Since(user.LoggedInAt) > time.Minute {
 		t.Errorf("bound: %+v\nat the login: %+v", user, began)
 	}
 	r.call("login", fields{"user": "ada"})
