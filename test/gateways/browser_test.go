@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
+	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
 // origin may send cross-origin requests.
@@ -135,4 +136,12 @@ func checkMethodAndURL(r *rig, _ http.Header) {
 			r.Errorf("%s %s: %+v", method, path, res)
 		}
 	}
+}
+
+// nginx then knows the statuses of both attempts.
+func TestNginxDeletesACookieAfterTryingASecondGateway(t *testing.T) {
+	testkit.Full(t)
+	p := proxies[0]
+	p.changes = []string{"server 127.0.0.1:7480", "server " + e2e.FreeAddress("127.0.0.1") + " max_fails=0; server 127.0.0.1:7480 backup"}
+	checkLogOut(p.start(t), nil)
 }
