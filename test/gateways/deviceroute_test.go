@@ -6,6 +6,7 @@ package gateways_test
 
 import (
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -31,9 +32,7 @@ func (rec *recorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
 	rec.requests = append(rec.requests, got{method: r.Method, host: r.Host, uri: r.RequestURI, header: r.Header})
-	for name, values := range challenging {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), challenging)
 	w.WriteHeader(http.StatusForbidden)
 	_, _ = io.WriteString(w, "sign this")
 }

@@ -12,7 +12,7 @@ import (
 // These files know nothing of device-bound sessions: nginx's would turn a redirect of the gateway into 503.
 func TestConfigurationsOfRelease010KeepUsersLoggedIn(t *testing.T) {
 	t.Parallel()
-	folder := filepath.Join(released.Get(t, "0.1.0").Dir, "docs/proxies")
+	folder := filepath.Join(released.Get(t, "0.1.0").Dir, "docs", "proxies")
 	forEachReal(t, func(t *testing.T, p proxy) {
 		p.folder = folder
 		b := p.browse(t)
