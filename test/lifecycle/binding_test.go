@@ -106,7 +106,9 @@ func (r *rollout) oldCallersCannotRefresh(d *device) {
 		return func(token string) string { return r.send(to, name, prefix+token, nil) }
 	}
 	grant := func(token string) string {
-		form := url.Values{"grant_type": {"refresh_token"}, "refresh_token": {token}}
+		form := url.Values{
+			"grant_type": {"refresh_token"}, "refresh_token": {token}, "client_id": {"shop"}, "client_secret": {gatewaySecret},
+		}
 		return r.send(r.old.gateway+"/token", "Content-Type", "application/x-www-form-urlencoded", form)
 	}
 	const cookie, unauthorized = "__Host-refresh=", "401 Unauthorized"
