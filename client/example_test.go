@@ -178,3 +178,17 @@ func ExampleFakeUser() {
 	fmt.Print(w.Body)
 	// Output: hello, alice
 }
+
+func ExampleClient_ServeBinding() {
+	cfg := client.FromEnv()
+	cfg.BindSessions = true
+	kq, err := client.New(cfg)
+	if err != nil {
+		panic(err)
+	}
+	defer kq.Close()
+
+	var handler http.Handler = http.NewServeMux() // its guards cover only single routes
+	handler = kq.ServeBinding(handler)
+	http.Handle("/", handler)
+}
