@@ -1,0 +1,116 @@
+package browser
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/keyquorum/keyquorum/client"
+	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
+	"github.com/keyquorum/keyquorum/test/e2e"
+)
+
+func TestBoundSessionsWithTheGoMiddleware(t *testing.T) { testBinding(t, goSite{}) }
+
+// goSite is wired as the examples are, and has no line for binding but the option.
+type goSite struct{}
+
+func (goSite) serve(t *testing.T, c *e2e.Cluster) string {
+	env := c.Env()
+	kq, err := client.New(client.Config{
+		Addrs: c.Addrs(), CAFile: env["KEYQUORUM_TLS_CA"], CertFile: env["KEYQUORUM_TLS_CERT"], KeyFile: env["KEYQUORUM_TLS_KEY"],
+		BindSessions: true,
+	})
+	must(t, err)
+	t.Cleanup(kq.Close)
+	return serveHandler(t, goPages(kq))
+}
+
+func serveHandler(t *testing.T, h http.Handler) (address string) {
+	server := httptest.NewServer(h)
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+func goPages(kq *client.Client) http.Handler {
+	page := func(text string) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var claims struct{ Role string }
+			if v := client.FromContext(r.Context()); v != nil {
+				v.Claims(&claims)
+			}
+			w.Header().Set("Cache-Control", "no-store")
+			fmt.Fprint(w, "<html>", text, " ", visitor(r), ", role ", claims.Role)
+		})
+	}
+	finish := func(w http.ResponseWriter, r *http.Request, next string, err error) {
+		if err != nil {
+			http.Error(w, err.Error(), client.HTTPStatus(err))
+			return
+		}
+		http.Redirect(w, r, next, http.StatusSeeOther)
+	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /{$}", kq.Optional(page("Welcome,")))
+	mux.Handle("GET /sensitive", kq.RequireRecent(time.Minute, kq.RequireBound(page("Secrets of"))))
+	mux.Handle("/", kq.Require(page("Account of")))
+	mux.HandleFunc("POST /login", func(w http.ResponseWriter, r *http.Request) {
+		_, err := kq.LoginBrowser(w, r, r.FormValue("user"))
+		finish(w, r, r.FormValue("next"), err)
+	})
+	mux.HandleFunc("POST /logout", func(w http.ResponseWriter, r *http.Request) {
+		_, err := kq.LogoutBrowser(w, r)
+		finish(w, r, "/", err)
+	})
+	return http.NewCrossOriginProtection().Handler(mux)
+}
+
+func TestBoundSessionsWithOtherSettings(t *testing.T) {
+	testkit.Program(t, *browserProgram)
+	cluster := clienttest.New(t)
+	browser := startEdge(t, "").launchWithKeys(t, t.TempDir())
+	start := func(t *testing.T, h http.Handler, host string) *device {
+		return startEdge(t, serveHandler(t, h)).device(t, browser, host)
+	}
+	// shared serves all subdomains of a domain. The well-known file allows the login at app, if listed is set.
+	shared := func(domain string, listed bool) http.Handler {
+		mux := http.NewServeMux()
+		mux.Handle("/", goPages(cluster.Client(client.Config{BindSessions: true, CookieDomain: domain})))
+		mux.HandleFunc("/.well-known/device-bound-sessions", func(w http.ResponseWriter, r *http.Request) {
+			if listed {
+				fmt.Fprintf(w, `{"registering_origins": ["https://app.%s"]}`, r.Host)
+			} else {
+				http.NotFound(w, r)
+			}
+		})
+		return mux
+	}
+	for name, c := range map[string]struct{ domain, login string }{
+		"a login at the cookie's domain": {"bare.localhost", ""}, "a login at a subdomain": {"listed.localhost", "app."},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := start(t, shared(c.domain, c.login != ""), c.login+c.domain)
+			d.bind("ada")
+			api := d.at("api." + c.domain)
+			api.expire()
+			api.gets("/sensitive", http.StatusOK, "Secrets of ada")
+			api.expire()
+			api.follow("/sensitive")
+			api.shows(http.StatusOK, "Secrets of ada")
+		})
+	}
+	t.Run("a subdomain that may not register", func(t *testing.T) {
+		d := start(t, shared("unlisted.localhost", false), "app.unlisted.localhost")
+		d.logIn("ada", "/account")
+		d.shows(http.StatusOK, "Account of ada")
+		d.edge.await(t, "device-bound-sessions 404")
+		api := d.at("api.unlisted.localhost")
+		api.gets("/account", http.StatusOK, "Account of ada")
+		api.expire()
+		api.gets("/account", http.StatusOK, "Account of ada")
+		api.gets("/sensitive", http.StatusUnauthorized, "")
+	})
+}
