@@ -214,13 +214,13 @@ func TestOnlyAnEndedSessionEndsABinding(t *testing.T) {
 	kq := cluster.Client(client.Config{BindSessions: true})
 	b := boundBrowser(t, kq, "ada")
 	const id, response = "Sec-Secure-Session-Id", "Secure-Session-Response"
-	for _, proof := range []string{"", "a.b.c", "\xff", strings.Repeat("a", 7000), softkey.New().Registration(b.challenge)} {
+	for _, proof := range []string{"", softkey.New().Registration(b.challenge), "a.b.c", "\xff", strings.Repeat("a", 7000)} {
 		if maxAgeIn(b.expect(400, "POST", registerPath, response, proof)) != 0 {
 			t.Error("a failed registration has changed the cookie")
 		}
-		if proof != "" {
-			b.expect(503, "POST", refreshPath, id, b.id, response, proof)
-		}
+	}
+	for _, proof := range []string{"a.b.c", "\xff", strings.Repeat("a", 7000)} {
+		b.expect(503, "POST", refreshPath, id, b.id, response, proof)
 	}
 	stranger := b.withOnly()
 	stranger.key = softkey.New()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/plainread"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // Only the browser can refresh a bound session. This file has what guards, logins and logouts do about that.
@@ -84,6 +85,23 @@ func (c *Client) checkSkipped(ctx context.Context, r *http.Request) error {
 		return errSkipped
 	}
 	return c.log.record(ctx, err)
+}
+
+// confirmUnbound corrects v.Bound before a user is refused for it. A node that has not applied the first bound refresh
+// yet accepts its token as an unbound one, and the cache keeps that verdict.
+func (c *Client) confirmUnbound(ctx context.Context, v *Verified) error {
+	if v.Bound || v.InGrace || v.LoggedInAt.IsZero() || v.header() == "" || c.refused.has("unbound "+v.token.Reveal()) {
+		return nil
+	}
+	res, err := unlessOutage(ctx, c.memory.grace, func(ctx context.Context) (*v1.VerifyResponse, error) {
+		return c.nodes.Verify(ctx, &v1.VerifyRequest{
+			Token: v.token.Reveal(), Audience: c.cfg.Audience, OmitClaims: true, Consistency: v1.VerifyRequest_LINEARIZABLE,
+		})
+	})
+	if v.Bound = res.GetBound(); err == nil && !v.Bound {
+		c.refused.add("unbound " + v.token.Reveal())
+	}
+	return c.log.record(ctx, wrapError("Verify", err))
 }
 
 // promptRefresh is the early refresh of a bound session. It returns a redirect that shortens the life of the cookie,

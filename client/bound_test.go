@@ -99,6 +99,19 @@ func TestEitherCookieEndsABoundSession(t *testing.T) {
 	}
 }
 
+func TestAVerdictFromBeforeTheBindingRefusesNobody(t *testing.T) {
+	t.Parallel()
+	kq := clienttest.New(t).Client(client.Config{BindSessions: true})
+	b := boundBrowser(t, kq, "ada")
+	v, err := kq.Verify(t.Context(), b.cookies[access])
+	noError(t, err)
+	v.Bound = false // as from a follower that is behind
+	w := httptest.NewRecorder()
+	if !kq.Meets(w, b.request("GET", "/").WithContext(client.NewContext(t.Context(), v)), client.Demand{Bound: true}) {
+		t.Errorf("status %d", w.Code)
+	}
+}
+
 func TestGracePromptsTheBrowserToRefreshEarly(t *testing.T) {
 	t.Parallel()
 	cluster := clienttest.New(t)

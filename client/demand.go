@@ -70,6 +70,12 @@ func (c *Client) Meets(w http.ResponseWriter, r *http.Request, d Demand) bool {
 		c.refuse(w, r, errNoToken)
 		return false
 	}
+	if d.Bound {
+		if err := c.confirmUnbound(r.Context(), v); err != nil {
+			c.refuse(w, r, err)
+			return false
+		}
+	}
 	old, unbound := d.MaxAge != 0 && !c.isRecent(v, d.MaxAge), d.Bound && !v.Bound
 	if !old && !unbound {
 		return true

@@ -46,10 +46,10 @@ func testBinding(t *testing.T, site bindingSite) {
 	testkit.Program(t, *browserProgram)
 	cluster, dir := e2e.Start(t, 3), t.TempDir()
 	e := startEdge(t, site.serve(t, cluster))
-	browser := e.launchWithKeys(t, dir)
+	browser, quit := e.launchWithKeys(t, dir)
 	restart := func() *chromium {
-		must(browser.t, chromedp.Cancel(browser.ctx)) // it quits as for a user, and saves its profile
-		browser = e.launchWithKeys(t, dir)
+		quit()
+		browser, quit = e.launchWithKeys(t, dir)
 		return browser
 	}
 	for i, scenario := range []struct {

@@ -71,7 +71,7 @@ func goPages(kq *client.Client) http.Handler {
 func TestBoundSessionsWithOtherSettings(t *testing.T) {
 	testkit.Program(t, *browserProgram)
 	cluster := clienttest.New(t)
-	browser := startEdge(t, "").launchWithKeys(t, t.TempDir())
+	browser, _ := startEdge(t, "").launchWithKeys(t, t.TempDir())
 	start := func(t *testing.T, h http.Handler, host string) *device {
 		return startEdge(t, serveHandler(t, h)).device(t, browser, host)
 	}
@@ -113,4 +113,33 @@ func TestBoundSessionsWithOtherSettings(t *testing.T) {
 		api.gets("/account", http.StatusOK, "Account of ada")
 		api.gets("/sensitive", http.StatusUnauthorized, "")
 	})
+	t.Run("grace", func(t *testing.T) {
+		kq := cluster.Client(client.Config{BindSessions: true, Grace: 5 * time.Minute})
+		start(t, goPages(kq), "grace.localhost").outlastsAnOutage(cluster)
+	})
+}
+
+// outlastsAnOutage makes the cookie due twice. The first early refresh works, and the second one meets an outage.
+func (d *device) outlastsAnOutage(cluster *clienttest.Cluster) {
+	d.bind("ada")
+	prompt := func() {
+		d.edge.take()
+		cluster.Advance(11 * time.Minute)
+		testkit.Await(d.t, "a prompt to refresh", func() bool {
+			d.gets("/account", http.StatusOK, "Account of ada")
+			return d.edge.count("account 307") > 0
+		})
+	}
+	old := d.accessCookie().Value
+	prompt()
+	testkit.Await(d.t, "a new cookie", func() bool { return d.accessCookie().Value != old })
+
+	stopped := make(chan struct{})
+	d.edge.holdRefreshes.Store(&stopped)
+	prompt()
+	cluster.Stop(0)
+	close(stopped)
+	d.edge.await(d.t, "refresh 503")
+	testkit.Await(d.t, "the cookie to get its life back", func() bool { return d.cookieLife() > 2*time.Minute })
+	d.gets("/account", http.StatusOK, "Account of ada")
 }

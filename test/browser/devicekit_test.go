@@ -36,6 +36,8 @@ type edge struct {
 	loseRegistration atomic.Bool
 	// stretch makes refreshed cookies last an hour. Chromium would replace a short-lived one at every request.
 	stretch atomic.Bool
+	// holdRefreshes, unless nil, makes refreshes wait until it is closed.
+	holdRefreshes atomic.Pointer[chan struct{}]
 
 	mu     sync.Mutex
 	passed []passage
@@ -74,6 +76,12 @@ func startEdge(t *testing.T, site string) *edge {
 		ModifyResponse: e.pass, ErrorLog: log.New(io.Discard, "", 0),
 	}
 	e.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if held := e.holdRefreshes.Load(); held != nil && path.Base(r.URL.Path) == "refresh" {
+			select {
+			case <-*held:
+			case <-r.Context().Done():
+			}
+		}
 		switch {
 		case r.URL.Path == "/favicon.ico":
 			http.NotFound(w, r)
@@ -133,13 +141,15 @@ func (e *edge) trust() chromedp.ExecAllocatorOption {
 	return chromedp.Flag("ignore-certificate-errors-spki-list", base64.StdEncoding.EncodeToString(hash[:]))
 }
 
-// launchWithKeys starts a browser that binds sessions to keys in software, and keeps its profile in dir.
-func (e *edge) launchWithKeys(t *testing.T, dir string) *chromium {
+// launchWithKeys starts a browser that binds sessions to keys in software, and keeps its profile in dir. With quit, it
+// ends as for a user, and saves the profile.
+func (e *edge) launchWithKeys(t *testing.T, dir string) (browser *chromium, quit func()) {
 	t.Helper()
-	browser := launch(t, e.trust(), chromedp.UserDataDir(dir), chromedp.Flag("password-store", "basic"),
+	browser = launch(t, e.trust(), chromedp.UserDataDir(dir), chromedp.Flag("password-store", "basic"),
 		chromedp.Flag("enable-features", "DeviceBoundSessions,EnableBoundSessionCredentialsSoftwareKeysForManualTesting"))
-	t.Cleanup(func() { chromedp.Cancel(browser.ctx) }) // before its folder is removed
-	return browser
+	quit = sync.OnceFunc(func() { chromedp.Cancel(browser.ctx) })
+	t.Cleanup(quit) // before its folder is removed
+	return browser, quit
 }
 
 // device is a tab at one host of a site.
@@ -154,7 +164,7 @@ type device struct {
 func (e *edge) device(t *testing.T, browser *chromium, host string) *device {
 	t.Helper()
 	e.take()
-	t.Cleanup(func() { t.Log(e.take()) })
+	t.Cleanup(func() { t.Logf("%q", e.take()) })
 	browser.t = t
 	return &device{browser.open(""), e, host}
 }
