@@ -28,8 +28,9 @@ const (
 )
 
 // ServeBinding serves the two URLs of BindingPath, and passes all other requests to next, including those for another
-// cookie. Require, Identify and Optional do the same, so you need it only if no guard gets these requests. It serves
-// them without Config.BindSessions too, since bound sessions outlast that setting.
+// cookie. Require, Identify and Optional do the same, so you need it only if no guard gets these requests. That is so if
+// you log in at a subdomain of Config.CookieDomain, behind http.CrossOriginProtection: put it outside of that. It serves
+// the URLs without Config.BindSessions too, since bound sessions outlast that setting.
 func (c *Client) ServeBinding(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !c.servedBinding(w, r) {
@@ -104,6 +105,9 @@ func (c *Client) serveRegistration(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 		http.SetCookie(w, cookie)
+		if domain := c.cookieDomain(); domain != "" && (&url.URL{Host: r.Host}).Hostname() != domain {
+			c.log.mayNotBind(r.Context(), domain)
+		}
 		c.instruct(w, r, res.GetDeviceId())
 	}
 }
@@ -115,6 +119,7 @@ func (c *Client) serveRefresh(w http.ResponseWriter, r *http.Request) {
 	t, err := c.refreshDevice(r, device)
 	switch stale, isStale := errors.AsType[*NonceError](err); {
 	case err == nil:
+		c.log.hasBound.Store(true)
 		http.SetCookie(w, c.Cookie(t))
 		c.instruct(w, r, device)
 	case isStale:
@@ -188,7 +193,7 @@ func (c *Client) instruct(w http.ResponseWriter, r *http.Request, device string)
 		initiators = []string{} // any site could time a refresh
 	}
 	scope := map[string]any{"include_site": c.cfg.CookieDomain != ""}
-	if domain := strings.TrimPrefix(c.cfg.CookieDomain, "."); domain != "" {
+	if domain := c.cookieDomain(); domain != "" {
 		scope["origin"] = "https://" + domain
 		if host := (url.URL{Host: r.Host}); host.Port() != "" && strings.HasSuffix(host.Hostname(), domain) {
 			scope["origin"] = "https://" + domain + ":" + host.Port()
@@ -199,6 +204,10 @@ func (c *Client) instruct(w http.ResponseWriter, r *http.Request, device string)
 		"credentials":                []any{map[string]string{"type": "cookie", "name": c.cfg.CookieName, "attributes": attributes}},
 		"allowed_refresh_initiators": initiators,
 	})
+}
+
+func (c *Client) cookieDomain() string {
+	return strings.ToLower(strings.TrimPrefix(c.cfg.CookieDomain, "."))
 }
 
 func respondJSON(w http.ResponseWriter, body map[string]any) {

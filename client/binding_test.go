@@ -191,7 +191,9 @@ func TestWhichLoginsOfferBinding(t *testing.T) {
 
 func TestBindingFollowsTheSettingsOfTheCookie(t *testing.T) {
 	t.Parallel()
+	var log testkit.Log
 	kq := clienttest.New(t).Client(client.Config{
+		Logger:       slog.New(slog.NewTextHandler(&log, nil)),
 		BindSessions: true, CookieName: "a&b", CookieDomain: ".example.com", CookiePath: "/caf%C3%A9/", CookieSameSite: http.SameSiteNoneMode,
 	})
 	const target = "/caf%C3%A9/_keyquorum/device/register?cookie=a%26b"
@@ -203,6 +205,7 @@ func TestBindingFollowsTheSettingsOfTheCookie(t *testing.T) {
 	w := b.register("https://app.example.com:8443" + target)
 	testkit.Contains(t, w.Body.String(), `"allowed_refresh_initiators":[]`, `"include_site":true,"origin":"https://example.com:8443"`,
 		`"Path=/caf%C3%A9/; Domain=example.com; HttpOnly; Secure; SameSite=None"`)
+	testkit.Contains(t, log.String(), "CSRF", "https://example.com/.well-known/device-bound-sessions")
 	if maxAgeIn(w) != -1 {
 		t.Error("a registration without cookies must delete the access cookie, so that a refresh follows")
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -23,6 +24,8 @@ type failureLog struct {
 	unavailable, invalid, denied rate.Sometimes
 	uncached, unrefreshed        rate.Sometimes
 	unadopted, unbound           rate.Sometimes
+	// hasBound is set once a browser's proof has arrived, which shows that nothing is in its way.
+	hasBound atomic.Bool
 }
 
 func newFailureLog(logger *slog.Logger) *failureLog {
@@ -52,6 +55,15 @@ func (l *failureLog) notBinding(ctx context.Context, warnings []string) {
 		l.logger.WarnContext(ctx, "keyquorum: a login cannot be bound to its device", "reason",
 			cmp.Or(strings.Join(warnings, "; "), `update all nodes, then run "keyquorum upgrade"`))
 	})
+}
+
+// mayNotBind logs what a registration at a subdomain needs. If that is missing, no later request would show it.
+func (l *failureLog) mayNotBind(ctx context.Context, domain string) {
+	const message = "keyquorum: no browser has bound its session here yet: for a login at a subdomain, list its origin in " +
+		"the well-known file, and serve " + BindingPath + " outside of CSRF protection"
+	if !l.hasBound.Load() && l.notes.allow(message) {
+		l.logger.WarnContext(ctx, message, "file", "https://"+domain+"/.well-known/device-bound-sessions")
+	}
 }
 
 // notAdopting logs why a valid legacy token counts as invalid.

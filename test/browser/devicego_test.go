@@ -75,44 +75,36 @@ func TestBoundSessionsWithOtherSettings(t *testing.T) {
 	start := func(t *testing.T, h http.Handler, host string) *device {
 		return startEdge(t, serveHandler(t, h)).device(t, browser, host)
 	}
-	// shared serves all subdomains of a domain. The well-known file allows the login at app, if listed is set.
-	shared := func(domain string, listed bool) http.Handler {
-		mux := http.NewServeMux()
-		mux.Handle("/", goPages(cluster.Client(client.Config{BindSessions: true, CookieDomain: domain})))
-		mux.HandleFunc("/.well-known/device-bound-sessions", func(w http.ResponseWriter, r *http.Request) {
-			if listed {
-				fmt.Fprintf(w, `{"registering_origins": ["https://app.%s"]}`, r.Host)
-			} else {
-				http.NotFound(w, r)
-			}
-		})
-		return mux
-	}
-	for name, c := range map[string]struct{ domain, login string }{
-		"a login at the cookie's domain": {"bare.localhost", ""}, "a login at a subdomain": {"listed.localhost", "app."},
+	for name, c := range map[string]struct {
+		domain, login   string
+		listed, outside bool // whether the well-known file lists the login, and ServeBinding is outside of CSRF protection
+		failure         string
+	}{
+		"a login at the cookie's domain": {domain: "bare.localhost"},
+		"a login at a subdomain":         {"sub.localhost", "app.", true, true, ""},
+		"without the well-known file":    {"unlisted.localhost", "app.", false, true, "device-bound-sessions 404"},
+		"inside of CSRF protection":      {"inside.localhost", "app.", true, false, "refresh 403"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := start(t, shared(c.domain, c.login != ""), c.login+c.domain)
-			d.bind("ada")
-			api := d.at("api." + c.domain)
-			api.expire()
-			api.gets("/sensitive", http.StatusOK, "Secrets of ada")
-			api.expire()
-			api.follow("/sensitive")
-			api.shows(http.StatusOK, "Secrets of ada")
+			kq, mux := cluster.Client(client.Config{BindSessions: true, CookieDomain: c.domain}), http.NewServeMux()
+			pages := goPages(kq)
+			if c.outside {
+				pages = kq.ServeBinding(pages)
+			}
+			mux.Handle("/", pages)
+			mux.HandleFunc("/.well-known/device-bound-sessions", func(w http.ResponseWriter, r *http.Request) {
+				if !c.listed {
+					w.WriteHeader(http.StatusNotFound)
+				}
+				fmt.Fprintf(w, `{"registering_origins": ["https://app.%s"]}`, r.Host)
+			})
+			if d := start(t, mux, c.login+c.domain); c.failure == "" {
+				d.bindsFor(d.at("api." + c.domain))
+			} else {
+				d.failsToBind(d.at("api."+c.domain), c.failure)
+			}
 		})
 	}
-	t.Run("a subdomain that may not register", func(t *testing.T) {
-		d := start(t, shared("unlisted.localhost", false), "app.unlisted.localhost")
-		d.logIn("ada", "/account")
-		d.shows(http.StatusOK, "Account of ada")
-		d.edge.await(t, "device-bound-sessions 404")
-		api := d.at("api.unlisted.localhost")
-		api.gets("/account", http.StatusOK, "Account of ada")
-		api.expire()
-		api.gets("/account", http.StatusOK, "Account of ada")
-		api.gets("/sensitive", http.StatusUnauthorized, "")
-	})
 	t.Run("grace", func(t *testing.T) {
 		kq := cluster.Client(client.Config{BindSessions: true, Grace: 5 * time.Minute})
 		start(t, goPages(kq), "grace.localhost").outlastsAnOutage(cluster)
@@ -142,4 +134,27 @@ func (d *device) outlastsAnOutage(cluster *clienttest.Cluster) {
 	d.edge.await(d.t, "refresh 503")
 	testkit.Await(d.t, "the cookie to get its life back", func() bool { return d.cookieLife() > 2*time.Minute })
 	d.gets("/account", http.StatusOK, "Account of ada")
+}
+
+// bindsFor checks that the browser refreshes for another subdomain.
+func (d *device) bindsFor(api *device) {
+	d.bind("ada")
+	api.expire()
+	api.gets("/sensitive", http.StatusOK, "Secrets of ada")
+	api.expire()
+	api.follow("/sensitive")
+	api.shows(http.StatusOK, "Secrets of ada")
+}
+
+// failsToBind checks that a mistake in the setup leaves the session unbound, and its user logged in.
+func (d *device) failsToBind(api *device, failure string) {
+	d.logIn("ada", "/account")
+	d.shows(http.StatusOK, "Account of ada")
+	testkit.Await(d.t, failure, func() bool {
+		api.gets("/account", http.StatusOK, "Account of ada")
+		return d.edge.count(failure) > 0
+	})
+	api.expire()
+	api.gets("/account", http.StatusOK, "Account of ada")
+	api.gets("/sensitive", http.StatusUnauthorized, "")
 }

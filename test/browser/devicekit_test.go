@@ -100,7 +100,6 @@ func startEdge(t *testing.T, site string) *edge {
 func (e *edge) pass(res *http.Response) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if res.Request.Method=="POST" || strings.Contains(res.Request.URL.Path,"well") { fmt.Println("DEBUG", res.Request.Host, res.Request.URL.Path, res.StatusCode, res.Request.Header.Get("Sec-Fetch-Site"), res.Request.Header.Get("Origin"), len(res.Request.Cookies())) }
 	e.passed = append(e.passed, passage{res.Request, res.StatusCode})
 	switch step := path.Base(res.Request.URL.Path); {
 	case step == "register" && e.loseRegistration.Load():
