@@ -14,7 +14,8 @@ func (v *View) WithoutSessions() *View {
 // Comparing states covers every operation that ends a key: also a rotation in strict mode, a log-in that displaces a
 // session, and a log-out that names a key which v does not have yet.
 //
-// A session whose claims have changed ends: the old ones may be revoked, and the new ones may not be committed.
+// A session whose claims have changed ends: the old ones may be revoked, and the new ones may not be committed. So does
+// one that was bound, or it would refresh without a proof again.
 func (v *View) WithRevocationsOf(later *View) *View {
 	d := edit(v, false)
 	for r := range v.sessions.All() {
@@ -44,11 +45,11 @@ func (v *View) WithRevocationsOf(later *View) *View {
 }
 
 // continues reports whether a refreshable session t of an earlier state is still in v. It must have the same claims, and
-// must not be dated ahead.
+// must be neither newly bound nor dated ahead.
 func (v *View) continues(t *detail) bool {
 	now := refreshable(&v.details, t.name)
 	return now != nil && now.LastingID() == t.LastingID() && now.Renewed >= t.Renewed &&
-		(v.endAfter == 0 || t.Renewed <= v.endAfter)
+		now.Device.Bound == t.Device.Bound && (v.endAfter == 0 || t.Renewed <= v.endAfter)
 }
 
 // surviving returns s, a session of an earlier state, with only the keys that v still has; nil if there are none, or

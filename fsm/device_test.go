@@ -159,3 +159,24 @@ func TestGoldenHistoryOfDevices(t *testing.T) {
 	r.wantDevice("bound", "one", true)
 	r.wantDevice("registered", "two", false)
 }
+
+func TestABackupDoesNotUndoABindingThatMayBeCommitted(t *testing.T) {
+	r := deviceRig(t)
+	unbound := r.View()
+	r.ok(at(2), r.registrationOf("phone", "key"))
+	registered := r.View()
+	r.ok(at(3), r.proofOf("phone", 0, at(2)))
+	bound := r.View()
+	r.ok(at(4), r.proofOf("phone", 1, at(3)))
+	for name, c := range map[string]struct {
+		committed, later *View
+		kept             bool
+	}{
+		"a registration": {unbound, registered, true}, "a binding": {registered, bound, false},
+		"both": {unbound, bound, false}, "another proof": {bound, r.View(), true},
+	} {
+		if _, kept := reread(t, c.committed.WithRevocationsOf(c.later)).RefreshState("ada", "phone"); kept != c.kept {
+			t.Errorf("after %s, the backup has the session: %t", name, kept)
+		}
+	}
+}
