@@ -43,7 +43,9 @@ func (s *Service) Register(ctx context.Context, req *v1.RegisterRequest) (*v1.Re
 			return nil, err
 		}
 		op := fsm.RegisterDevice{User: session.user, Session: session.id, Secret: session.state.Secret, Key: c.proof.Key}
-		if _, err := s.propose(ctx, op); err != nil {
+		if _, err := s.propose(ctx, op); errors.Is(err, &fsm.Refusal{Code: fsm.CodeRegistration}) {
+			return nil, s.refusalOf(wrongProof(errRegistration))
+		} else if err != nil {
 			return nil, err
 		}
 		s.metrics.registered.Inc()
@@ -78,7 +80,8 @@ func (s *Service) Challenge(ctx context.Context, req *v1.ChallengeRequest) (*v1.
 	if err != nil {
 		return nil, err
 	}
-	if from.view.Time().Unix() >= session.state.Until() { // only the log's time proves it, as for a refresh
+	// Either time alone can be ahead, and a browser that hears of an end drops its key.
+	if clock, _ := s.cfg.Last(); min(from.view.Time().Unix(), clock.Unix()) >= session.state.Until() {
 		return nil, s.refusalOf(errEnded)
 	}
 	return &v1.ChallengeResponse{Challenge: session.challenge(from.view, now), User: session.user, Session: session.id}, nil
@@ -92,6 +95,9 @@ func (s *Service) RefreshBound(ctx context.Context, req *v1.RefreshBoundRequest)
 	}
 	if err := s.refuseClaim(ctx, c, err); err != nil {
 		return nil, err
+	}
+	if c.shown.Use == token.UseRefresh {
+		s.prepareForReuse(ctx, c.shown)
 	}
 	return rpc.AtLeader(ctx, s.cfg.Leader, req, func(ctx context.Context, req *v1.RefreshBoundRequest) (*v1.RefreshBoundResponse, error) {
 		res, err := s.refreshBound(ctx, req, c)
