@@ -17,6 +17,8 @@ const (
 	maxProof, maxHandle = 6 << 10, 1 << 10
 	// challengeTime is how long nodes accept a challenge.
 	challengeTime = 2 * time.Minute
+	// proofPrefix begins an item of a ScreenRequest that has a proof.
+	proofPrefix = "proof "
 )
 
 // Register stores a browser's key.
@@ -69,11 +71,11 @@ func (c *Client) RefreshBoundUnproven(ctx context.Context, req *v1.RefreshBoundR
 	case !isPlainText(req.GetProof(), maxProof):
 		return nil, refusalOf(op, v1.ScreenResponse_WRONG_PROOF)
 	}
-	// Unlike a token, a proof that is over the budget cannot be a thief's, so the pause goes by the proof.
-	both := withProof(req.GetToken(), req.GetProof())
-	if err := c.greedy.check(both); err != nil {
+	// A thief cannot cause the pause of a bound session, as only good proofs count against its budget.
+	if err := c.greedy.check(req.GetToken()); err != nil {
 		return nil, err
 	}
+	both := withProof(req.GetToken(), req.GetProof())
 	var found finding
 	if looksStale(req.GetProof()) { // honest devices begin with such a proof, so it must not end the trust in others
 		found = c.screen(ctx, both)[0]
@@ -96,12 +98,12 @@ func (c *Client) RefreshBoundUnproven(ctx context.Context, req *v1.RefreshBoundR
 		return nil, err
 	}
 	res, err := c.RefreshBound(ctx, req)
-	c.greedy.note(both, err)
+	c.greedy.note(req.GetToken(), err)
 	return res.GetTokens(), err
 }
 
 // withProof returns the item of a ScreenRequest for a proof.
-func withProof(token, proof string) string { return "proof " + token + " " + proof }
+func withProof(token, proof string) string { return proofPrefix + token + " " + proof }
 
 // isWorthless reports whether a call has failed because of its token or its proof.
 func isWorthless(err error) bool {

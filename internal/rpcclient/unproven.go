@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keyquorum/keyquorum/internal/secret"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
@@ -117,10 +118,10 @@ func (c *Client) RevokeUnproven(ctx context.Context, req *v1.RevokeRequest) (res
 	if req.GetToken() == "" {
 		return c.Revoke(ctx, req)
 	}
-	found, done := c.writeTrust.admit(ctx, c, req.GetToken())
-	if found == v1.ScreenResponse_STALE_PROOF || found == v1.ScreenResponse_WRONG_PROOF { // text that only looks like one
-		found = v1.ScreenResponse_FORGED
+	if text := secret.Unwrap(req.GetToken()); strings.HasPrefix(text, "kqd_") || strings.HasPrefix(text, proofPrefix) {
+		return &v1.RevokeResponse{Note: new(noteOn(text, v1.ScreenResponse_FORGED))}, nil // screening could pass it
 	}
+	found, done := c.writeTrust.admit(ctx, c, req.GetToken())
 	defer func() { done(found != v1.ScreenResponse_PASSED || err == nil && res.GetSessions() == 0) }()
 	if found, err = c.settle(ctx, operationOf(req), found); err != nil {
 		return nil, err
