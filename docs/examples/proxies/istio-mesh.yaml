@@ -13,6 +13,6 @@ extensionProviders:
       # With x* and keyquorum*, the gateway sees forged copies of its headers in any spelling, and refuses them.
       includeRequestHeadersInCheck:
         [authorization, cookie, origin, access-control-request-method, sec-websocket-version, secure-session-skipped,
-         x*, keyquorum*]
+         sec-secure-session-id, x*, keyquorum*]
       headersToUpstreamOnAllow: [x-auth-*, keyquorum-*]
       headersToDownstreamOnAllow: [cache-control]

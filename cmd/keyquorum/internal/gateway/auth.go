@@ -59,7 +59,9 @@ func (g *Gateway) decide(set *rules.Set, r *http.Request, page string) (d rules.
 		return d, err
 	}
 	if g.cfg.isForBinding(r, page, method) {
-		return rules.Decision{Access: rules.Public}, nil
+		if open, err := g.opensBinding(r); open || err != nil {
+			return rules.Decision{Access: rules.Public}, err
+		}
 	}
 	var targets []rules.Target
 	if len(set.Rules) > 0 {
@@ -106,7 +108,7 @@ func forgery(header string) error {
 // reject refuses a request that no login would help. err must contain no text from the request.
 func (g *Gateway) reject(w http.ResponseWriter, err error) {
 	status := http.StatusForbidden
-	if errors.Is(err, errProxy) {
+	if errors.Is(err, errProxy) || errors.Is(err, errUnknownDevice) {
 		status = http.StatusServiceUnavailable
 	}
 	g.log.warn(err.Error(), refusedMessage, "status", status, "error", err)

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
+	"github.com/keyquorum/keyquorum/internal/rpcclient"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // BindFlag is --bind-sessions, for each command that serves /auth or the application API.
@@ -60,6 +63,22 @@ func (c *Config) isForBinding(r *http.Request, page, method string) bool {
 	}
 	all, err := withMethods([]rules.Target{target}, cmp.Or(method, http.MethodPost), r.Header)
 	return err == nil && !slices.ContainsFunc(all, func(t rules.Target) bool { return t.Method != http.MethodPost })
+}
+
+var errUnknownDevice = errors.New("the cluster cannot tell now whether the browser's bound session goes on")
+
+// opensBinding reports whether a request for one of the two paths needs no user. A site that has not chosen binding gets
+// no new public page: it passes only the refreshes of sessions that are still bound.
+func (g *Gateway) opensBinding(r *http.Request) (bool, error) {
+	device := strings.Trim(r.Header.Get("Sec-Secure-Session-Id"), `"`)
+	if g.cfg.Client.BindSessions || !strings.HasPrefix(device, "kqd_") {
+		return g.cfg.Client.BindSessions, nil
+	}
+	_, err := g.clients.nodes().ChallengeUnproven(r.Context(), &v1.ChallengeRequest{Token: device})
+	if err != nil && !errors.Is(err, rpcclient.ErrConflict) { // a 4xx would end the binding
+		return false, errUnknownDevice
+	}
+	return err == nil, nil
 }
 
 // checkRedirect returns the status for a guard's 307, which leads to uri, the browser's path and query. If these are

@@ -164,7 +164,7 @@ func TestOnlyAnEndedSessionEndsTheBinding(t *testing.T) {
 func TestAuthOpensOnlyTheTwoPaths(t *testing.T) {
 	t.Parallel()
 	const strict = "rules: [{path: /, claims: {role: admin}}]"
-	r := start(t, strict, refreshing, fromPath)
+	r := start(t, strict, refreshing, fromPath, binding)
 	ada := refreshCookie(r.logIn("shop", "ada"))
 	for _, page := range []string{registerPath, refreshPath + "?cookie=bank"} {
 		got := dump(r.ask("POST", "/auth"+page, "", "Cookie", ada))
@@ -180,12 +180,25 @@ func TestAuthOpensOnlyTheTwoPaths(t *testing.T) {
 		r.contains(dump(r.ask("POST", "/auth"+page, "", "X-Forwarded-Uri", refreshPath)), "401 ")
 	}
 	for _, url := range []string{"/auth", "/auth" + refreshPath} { // without --url-from, no source is trusted
-		r.contains(dump(r.sibling().ask("POST", url, "", "X-Forwarded-Uri", refreshPath)), "401 ")
+		r.contains(dump(r.sibling(binding).ask("POST", url, "", "X-Forwarded-Uri", refreshPath)), "401 ")
 	}
-	forwarded := r.sibling(func(c *gateway.Config) { c.URLFrom, c.Client.CookiePath = gateway.FromForwardedURI, "/app" })
+	forwarded := r.sibling(binding, func(c *gateway.Config) { c.URLFrom, c.Client.CookiePath = gateway.FromForwardedURI, "/app" })
 	for page, want := range map[string]string{"/app" + refreshPath: "200 ", refreshPath: "401 "} {
 		r.contains(dump(forwarded.ask("HEAD", "/auth", "", "X-Forwarded-Host", "shop.example", "X-Forwarded-Uri", page)), want)
 	}
+}
+
+func TestWithoutBindingAuthOpensOnlyTheRefreshesOfBoundSessions(t *testing.T) {
+	t.Parallel()
+	r := start(t, "", withApp, binding)
+	b, off := r.bind(r.postToApp, "session"), r.sibling(fromPath)
+	for device, want := range map[string]string{b.id: "200 ", "": "401 ", "kqd_" + b.refreshToken[4:]: "401 "} {
+		r.contains(dump(off.ask("POST", "/auth"+refreshPath, "", "Sec-Secure-Session-Id", device)), want)
+	}
+	r.contains(dump(off.ask("POST", "/auth"+registerPath, "")), "401 ")
+	r.contains(dump(off.ask("POST", "/auth/admin", "", "Sec-Secure-Session-Id", b.id)), "401 ")
+	r.call("end-all-sessions", fields{"user": "ada"})
+	r.contains(dump(off.ask("POST", "/auth"+refreshPath, "", "Sec-Secure-Session-Id", b.id)), "401 ")
 }
 
 // A refresh's 200 at /auth would admit a request that no rule has seen.
