@@ -87,7 +87,6 @@ func (d Device) readChain(records []audit.Entry, add func(string, ...any)) map[s
 	whileBound := 0
 	for _, e := range records {
 		login := logins[e.Session]
-		binds := func(b audit.Entry) bool { return b.Kind == audit.SessionBound && b.Position == e.Position }
 		switch {
 		case e.Kind == audit.KeyMade && e.Reason == audit.Login: // also a repeated one, after the session's end
 			logins[e.Session], now[e.Session] = e, unbound
@@ -104,7 +103,7 @@ func (d Device) readChain(records []audit.Entry, add func(string, ...any)) map[s
 		case e.Kind != audit.TokenIssued:
 		case e.Position == login.Position:
 			stages[e.TokenID] = beginning
-		case now[e.Session] == bound || slices.ContainsFunc(records, binds):
+		case now[e.Session] == bound:
 			stages[e.TokenID] = bound
 			whileBound++
 		default:
