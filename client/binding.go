@@ -227,7 +227,7 @@ func unquote(item string) string {
 }
 
 func isDeviceID(s string) bool {
-	return strings.HasPrefix(s, "kqd_") && len(s) <= maxCookie && consistsOf(s, "-_.")
+	return strings.HasPrefix(s, "kqd_") && len(s) <= maxCookie && consistsOf(s, "-_")
 }
 
 // challenge asks for the next challenge of the session that a device id or a refresh token names.
@@ -235,6 +235,7 @@ func (c *Client) challenge(ctx context.Context, token string) (*v1.ChallengeResp
 	res, err := unlessOutage(ctx, c.memory.grace, func(ctx context.Context) (*v1.ChallengeResponse, error) {
 		return c.nodes.ChallengeUnproven(ctx, &v1.ChallengeRequest{Token: token})
 	})
+	c.noteEnd(token, err)
 	return res, wrapError("Challenge", err)
 }
 

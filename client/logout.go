@@ -170,13 +170,13 @@ type unverified struct {
 	Session string `json:"sid"`
 }
 
-// readUnverified reads an access token or a refresh token. For any other text, the result is empty.
+// readUnverified reads an access token, a refresh token or a device id. For any other text, the result is empty.
 func readUnverified(token string) (named unverified) {
-	// After the prefix and an id, a refresh token has 9 bytes, the lengths less one of both names, and the names.
+	// After the prefix and an id, the latter two have 9 bytes, the lengths less one of both names, and the names.
 	const start, head = len(refreshPrefix) + 22, 11
 	if hasTokenHeader(token) {
 		_ = decode(payloadOf(token), &named)
-	} else if isRefreshToken(token) && len(token) > start {
+	} else if (isRefreshToken(token) || isDeviceID(token)) && len(token) > start {
 		if b, _ := base64.RawURLEncoding.DecodeString(token[start:]); len(b) > head {
 			if user, session, names := int(b[9])+1, int(b[10])+1, b[head:]; user+session <= len(names) {
 				named = unverified{string(names[:user]), string(names[user:][:session])}

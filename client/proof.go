@@ -45,7 +45,7 @@ func BindToKey(thumbprint string) IssueOption {
 }
 
 // RefreshWithProof is Refresh for a session from BindToKey, which keeps its refresh token. For a session that is not
-// bound, it ignores the proof. It returns a *NonceError if the device has to sign a new nonce, as it does at first and
+// bound, any JWT will do. It returns a *NonceError if the device has to sign a new nonce, as it does at first and
 // after a lost response, and ErrProof if the proof is missing or wrong.
 func (c *Client) RefreshWithProof(ctx context.Context, refreshToken string, p Proof) (*Token, error) {
 	if !isRefreshToken(refreshToken) {

@@ -134,10 +134,16 @@ func (c *Client) refreshBy(
 	res, err := unlessOutage(ctx, c.memory.grace, call)
 	if err == nil {
 		c.coverIssued(interim, res)
-	} else if errors.Is(err, rpcclient.ErrConflict) { // the session has ended, which a client without a lease may not know
+	}
+	c.noteEnd(token, err)
+	return res, wrapError("Refresh", err)
+}
+
+// noteEnd takes a token's session out of grace if err says that it has ended. A client without a lease may not know.
+func (c *Client) noteEnd(token string, err error) {
+	if errors.Is(err, rpcclient.ErrConflict) {
 		_ = c.ending().token(token).done(nil)
 	}
-	return res, wrapError("Refresh", err)
 }
 
 // refreshable is a response of Login, Refresh or Adopt.

@@ -187,10 +187,10 @@ func (b *binding) copied() {
 	b.setCookies(profile, b.ownCookies())
 	thief.gets("/account", http.StatusOK, "Account of ada")
 
-	b.t.Log("the owner gets a token of two seconds, and the earlier ones end")
+	b.t.Log("the owner gets a token of four seconds, and the earlier ones end")
 	b.edge.stretch.Store(true)
 	defer b.edge.stretch.Store(false)
-	b.limitTokens(2 * time.Second)
+	b.limitTokens(4 * time.Second)
 	b.setRole("editor")
 	b.gets("/account", http.StatusOK, "Account of ada")
 	b.limitTokens(15 * time.Minute)

@@ -207,8 +207,9 @@ func (d *device) logIn(user, next string) {
 // bind logs in, and opens pages until the browser has bound the session. That takes two signatures.
 func (d *device) bind(user string) {
 	d.t.Helper()
-	before := d.edge.count("refresh 200")
-	d.logIn(user, "/account")
+	d.gets("/", http.StatusOK, "Welcome")
+	before := d.edge.count("refresh 200") // that page may have refreshed an earlier session
+	d.submit("/login", url.Values{"user": {user}, "next": {"/account"}})
 	d.shows(http.StatusOK, "Account of "+user)
 	testkit.Await(d.t, "the first refresh", func() bool {
 		d.gets("/account", http.StatusOK, "Account of "+user)
