@@ -190,5 +190,9 @@ func ExampleClient_ServeBinding() {
 
 	var handler http.Handler = http.NewServeMux() // its guards cover only single routes
 	handler = kq.ServeBinding(handler)
-	http.Handle("/", handler)
+
+	w := httptest.NewRecorder()
+	handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, client.BindingPath+"refresh", nil))
+	fmt.Print(w.Body)
+	// Output: this URL takes only POST
 }

@@ -5,8 +5,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"html"
-	"io"
-	"log"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -73,7 +72,7 @@ func startEdge(t *testing.T, site string) *edge {
 			r.SetXForwarded()
 			r.Out.Host = r.In.Host
 		},
-		ModifyResponse: e.pass, ErrorLog: log.New(io.Discard, "", 0),
+		ModifyResponse: e.pass, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
 	}
 	e.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if held := e.holdRefreshes.Load(); held != nil && path.Base(r.URL.Path) == "refresh" {
