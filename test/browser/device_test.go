@@ -30,12 +30,15 @@ import (
 type bindingSite interface {
 	// serve runs it until the test ends, and returns its address. It gets plain HTTP, for any host below localhost.
 	serve(t *testing.T, c *e2e.Cluster) (address string)
+	// setRole changes that claim in ada's sessions.
+	setRole(t *testing.T, c *e2e.Cluster, role string)
 }
 
 // binding is what the scenarios have in common.
 type binding struct {
 	*device
 
+	site    bindingSite
 	cluster *e2e.Cluster
 	// restart quits the browser, and starts it again with its profile.
 	restart func() *chromium
@@ -73,7 +76,7 @@ func testBinding(t *testing.T, site bindingSite) {
 				_, err := cluster.Client().Revoke(t.Context(), &v1.RevokeRequest{User: user})
 				must(t, err)
 			}
-			scenario.run(&binding{e.device(t, browser, fmt.Sprint("site", i, ".localhost")), cluster, restart})
+			scenario.run(&binding{e.device(t, browser, fmt.Sprint("site", i, ".localhost")), site, cluster, restart})
 		})
 	}
 }
@@ -154,8 +157,7 @@ func (b *binding) link() {
 
 func (b *binding) setRole(role string) {
 	b.t.Helper()
-	_, err := b.cluster.Application().SetClaims(b.t.Context(), "ada", map[string]string{"role": role})
-	must(b.t, err)
+	b.site.setRole(b.t, b.cluster, role)
 }
 
 func (b *binding) setClaims() {

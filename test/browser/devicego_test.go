@@ -29,6 +29,12 @@ func (goSite) serve(t *testing.T, c *e2e.Cluster) string {
 	return serveHandler(t, goPages(kq))
 }
 
+func (goSite) setRole(t *testing.T, c *e2e.Cluster, role string) {
+	t.Helper()
+	_, err := c.Application().SetClaims(t.Context(), "ada", map[string]string{"role": role})
+	must(t, err)
+}
+
 func serveHandler(t *testing.T, h http.Handler) (address string) {
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)

@@ -86,17 +86,27 @@ func (s site) servePython(t *testing.T) {
 	listen(t, gateway, testkit.Binary(t), "gateway", "--listen", gateway, "--addr", s.node,
 		"--rules", testkit.Root("docs/examples/proxies/rules.yaml"), "--url-from", "x-forwarded-uri",
 		"--method-from", "x-forwarded-method", "--cookie-domain", domain, "--cors-origin", s.origin("app"))
+	startNginx(t, s.address, documentedNginx(t, s.address, domain, gateway, python))
+}
 
+// documentedNginx returns the manual's configuration with other addresses, for a domain and its subdomains.
+func documentedNginx(t *testing.T, address, domain, gateway, application string) string {
+	t.Helper()
 	documented, err := os.ReadFile(testkit.Root("docs/examples/proxies/nginx.conf"))
 	must(t, err)
-	addresses := strings.NewReplacer("listen 80", "listen "+s.address, "server_name localhost", "server_name ."+domain,
-		"127.0.0.1:7480", gateway, "127.0.0.1:3000", python)
+	return strings.NewReplacer("listen 80", "listen "+address, "server_name localhost", "server_name ."+domain,
+		"127.0.0.1:7480", gateway, "127.0.0.1:3000", application).Replace(string(documented))
+}
+
+// startNginx runs nginx with the contents of a block "http", which listen at an address.
+func startNginx(t *testing.T, address, config string) {
+	t.Helper()
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil,
 		`daemon off; master_process off; pid pid; error_log stderr; events {}
 		http { access_log off; client_body_temp_path body; proxy_temp_path proxy; %s }`,
-		addresses.Replace(string(documented))), 0o600))
-	listen(t, s.address, testkit.Program(t, "nginx"), "-p", dir, "-c", "nginx.conf")
+		config), 0o600))
+	listen(t, address, testkit.Program(t, "nginx"), "-p", dir, "-c", "nginx.conf")
 }
 
 // listen runs a program until the test ends, and waits until it accepts connections at an address.

@@ -111,17 +111,18 @@ def skip_fsync(connection, **_):
     connection.cursor().execute("PRAGMA synchronous = OFF")
 
 
-if __name__ == "__main__":
+def serve(session_middleware):
+    """Serve the main module's urlpatterns. The tests with Chromium have other pages."""
     settings.configure(
         SECRET_KEY="only for tests",
         ALLOWED_HOSTS=["*"],
-        ROOT_URLCONF=__name__,
+        ROOT_URLCONF="__main__",
         INSTALLED_APPS=[
             "django.contrib.auth", "django.contrib.contenttypes", "django.contrib.sessions", "django_people",
             "keyquorum.django",
         ],
         MIDDLEWARE=[
-            "__main__.Sessions",
+            session_middleware,
             "django.middleware.common.CommonMiddleware",
             "django.middleware.csrf.CsrfViewMiddleware",
             "django.contrib.auth.middleware.AuthenticationMiddleware",
@@ -140,3 +141,7 @@ if __name__ == "__main__":
     application = get_wsgi_application()
     call_command("migrate", run_syncdb=True, verbosity=0)
     shared.serve(application)
+
+
+if __name__ == "__main__":
+    serve("__main__.Sessions")

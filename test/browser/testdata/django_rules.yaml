@@ -1,0 +1,4 @@
+rules:
+  - {path: /, exact: true, access: optional}
+  - {path: /login, access: public}
+  - {path: /logout, access: public}
