@@ -29,7 +29,8 @@ type Front struct {
 }
 
 // Refuse is the Config.Refuse of a client for Guarded.
-func Refuse(_ http.ResponseWriter, r *http.Request, _ int, err error) {
+func Refuse(w http.ResponseWriter, r *http.Request, status int, err error) {
+	w.WriteHeader(status)
 	if a, ok := r.Context().Value(answerKey{}).(*answer); ok {
 		a.refusal = err
 	}

@@ -198,6 +198,9 @@ func (b *boundBrowser) visit() bool {
 			b.out("a page has the status %d (skipped: %q)", w.Code, skipped)
 			return false
 		}
+		if w != nil {
+			b.count(fmt.Sprint("pages with the status ", w.Code))
+		}
 		return b.signatures < quota
 	}
 	b.world.violation("P13: a page redirects %s again and again", b.user)

@@ -118,7 +118,7 @@ func lackingBinding() []string {
 	for event, per100 := range map[string]int{
 		"tokens for the browser's proof": 200, "tokens for the app's proof": 500, "tokens for the thief's copy of a proof": 150,
 		"thefts": 5000, "proofs that were held back": 40, "failed registrations": 40, "skipped refreshes": 100, "redirects": 20,
-		"logouts": 40,
+		"logouts": 40, "pages with the status 200": 400, "pages with the status 503": 100,
 	} {
 		all = append(all, minimum{event + " of bound sessions", total.binding[event], per100})
 	}
