@@ -178,6 +178,33 @@ func TestABoundSessionOutlastsItsChallengesKeysAndLeader(t *testing.T) {
 	})
 }
 
+func TestAProofDoesNotWorkAgainAfterARecovery(t *testing.T) {
+	in(t, func(t *testing.T) {
+		c := cluster.New(t, 1, cluster.Options{})
+		l := newLaptop(t, application(t, c)).bind()
+		backup, used := restorationOf(t, c), l.key.Proof(l.challenge())
+		l.want(nil, l.prove(used))
+		replay{T: t, c: c}.restore(backup)
+		l.app = application(t, c)
+		l.want(rpcclient.ErrNoProof, l.refresh(l.login.GetRefreshToken()))
+		l.want(nil, l.prove(l.key.Proof(nonceOf(t, l.prove(used)))))
+	})
+}
+
+// Malware that can use the key for a moment must not be able to stock up on proofs.
+func TestNoProofCanBeSignedInAdvance(t *testing.T) {
+	onEachPath(t, func(t *testing.T, _ *cluster.Cluster, app *rpcclient.Client) {
+		l := newLaptop(t, app).bind()
+		challenge := l.challenge()
+		next := l.key.Proof(strings.Replace(challenge, ".1.", ".2.", 1))
+		l.want(nil, l.prove(l.key.Proof(challenge)))
+		if fresh := l.challenge(); !strings.Contains(fresh, ".2.") {
+			t.Errorf("the test has guessed the wrong number for the challenge %s", fresh)
+		}
+		nonceOf(t, l.prove(next))
+	})
+}
+
 func TestAnAppIsBoundFromItsLogin(t *testing.T) {
 	onEachPath(t, func(t *testing.T, _ *cluster.Cluster, app *rpcclient.Client) {
 		l := &laptop{T: t, app: app, key: softkey.New()}

@@ -18,6 +18,9 @@ var greedy = sim.Options{Faults: []sim.Fault{sim.Greedy}, Duration: time.Second}
 // outages has only the outages of the application with grace.
 var outages = sim.Options{Faults: []sim.Fault{sim.AppOutage}, Duration: 30 * time.Second}
 
+// bound has devices with keys and their thief, who need no faults but lost messages.
+var bound = sim.Options{Faults: []sim.Fault{sim.LateCalls}, Duration: 25 * time.Second}
+
 // options make the conditions more likely that a planted fault needs to show. Faults without an entry use the default
 // simulation. The checks are always the same.
 var options = map[string]sim.Options{
@@ -63,13 +66,34 @@ var options = map[string]sim.Options{
 	"grace-keeps-expiry":       outages,
 	"grace-keeps-lease":        outages,
 	"grace-heir-needs-verdict": outages,
+
+	"bound-login-binds":              bound,
+	"bound-own-challenge":            bound,
+	"bound-one-key":                  bound,
+	"bound-registration-only-stores": bound,
+	"bound-first-proof-binds":        bound,
+	"bound-login-not-repeated":       bound,
+	"bound-proof-needed-in-apply":    bound,
+	"bound-signature":                bound,
+	"bound-dpop-key":                 bound,
+	"bound-dpop-method":              bound,
+	"bound-dpop-url":                 bound,
+	"bound-challenge-age":            bound,
+	"bound-counter-in-apply":         bound,
+	"bound-counter-raised":           bound,
+	"bound-unproven-ends-nothing":    bound,
+	"bound-stale-gets-a-challenge":   bound,
+	"bound-id-does-not-refresh":      bound,
+	"bound-id-does-not-log-out":      bound,
+	"bound-budget-after-proof":       greedy,
+	"bound-budget-not-for-tokens":    greedy,
 }
 
 // sample has the faults that the simulation searches for at the level full. Each takes few seeds, and they need different checks.
 var sample = []string{
 	"expiry-with-leeway", "freshness-by-last-contact", "old-key-deleted-too-early", "renewal-not-checked",
 	"revoke-waits-for-a-majority", "revoked-api-token-writes", "drop-before-seen", "digests-not-compared", "sync-lost",
-	"order-not-taken", "demotion-starves",
+	"order-not-taken", "demotion-starves", "bound-counter-in-apply",
 }
 
 // tests has the tests that find a fault for which the simulation would need too many seeds: the folder of the package, and the test's name.
@@ -202,4 +226,12 @@ var tests = map[string][2]string{
 	"grace-not-after-refusal":       {"test/cluster", "TestGraceNeedsTheLackOfACluster"},
 	"grace-answers-at-once":         {"test/cluster", "TestGraceIsOnlyWhereChosen"},
 	"grace-logs-nobody-out":         {"test/cluster", "TestGraceOutlastsAnEarlyRefreshWhoseTokenNoNodeHasVerified"},
+
+	"bound-registration-signed": {"internal/token", "TestOnlyTheStoredKeyProves"},
+	"bound-within-a-minute":     {"fsm", "TestAKeyIsStoredOnceAndWithinAMinute"},
+	"bound-not-adopted":         {"fsm", "TestAKeyIsStoredOnceAndWithinAMinute"},
+	"bound-not-transient":       {"client", "TestWhichLoginsOfferBinding"},
+	"bound-challenge-mac":       {"test/cluster", "TestNoProofCanBeSignedInAdvance"},
+	"bound-challenge-cluster":   {"test/cluster", "TestAProofDoesNotWorkAgainAfterARecovery"},
+	"bound-challenge-age":       {"fsm", "TestAProofWorksOnceAndForTwoMinutes"},
 }
