@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -182,6 +183,7 @@ func ExampleFakeUser() {
 func ExampleClient_ServeBinding() {
 	cfg := client.FromEnv()
 	cfg.BindSessions = true
+	cfg.Logger = slog.Default()
 	kq, err := client.New(cfg)
 	if err != nil {
 		panic(err)
