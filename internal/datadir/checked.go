@@ -1,10 +1,12 @@
 package datadir
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,9 +40,12 @@ type checked struct {
 	log    atomic.Pointer[spans]
 	stable atomic.Pointer[stable]
 	closed atomic.Bool
+	// An entry leaves pending only once it is in bbolt.
+	pending atomic.Pointer[pending]
 
 	writing sync.Mutex // held during a write
 	failed  error      // the error of the first write that failed; there are no more writes after it
+	journal *journal   // nil before journalFormat
 
 	broken atomic.Pointer[panicError]
 }
@@ -93,6 +98,9 @@ func (c *checked) read(key uint64, l *raft.Log) error {
 	if err := c.alive(); err != nil {
 		return err
 	}
+	if envelope := c.pending.Load().find(key); envelope != nil {
+		return decodeEntry(bytes.Clone(envelope), key, l)
+	}
 	var raw raft.Log
 	err := c.bolt(func() error { return c.conn.GetLog(key, &raw) })
 	switch {
@@ -107,7 +115,7 @@ func (c *checked) read(key uint64, l *raft.Log) error {
 // StoreLog stores one entry.
 func (c *checked) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs stores entries durably, together with the tail: either all of them or none.
+// StoreLogs stores entries durably: either all of them or none.
 func (c *checked) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -125,25 +133,33 @@ func (c *checked) StoreLogs(logs []*raft.Log) error {
 		}
 		log, batch = log.add(l.Index), append(batch, w)
 	}
-	return c.append(batch, log)
+	return c.store(batch, log)
 }
 
-// append stores wrapped entries and the tail. log has the entries that the log then contains.
+// append stores the pending entries, more wrapped entries and the tail in bbolt, which empties the journal. log has
+// the entries that the log then contains.
 func (c *checked) append(batch []*raft.Log, log spans) error {
-	t, err := tail(log.last())
+	next := c.journal.next()
+	t, err := tail(log.last(), next)
 	if err != nil {
 		return err
 	}
-	err = c.write(opAppend, func() error { return c.conn.StoreLogs(append(batch, t)) })
-	if err == nil {
-		c.log.Store(&log)
+	err = c.write(opAppend, func() error { return c.conn.StoreLogs(slices.Concat(*c.pending.Load(), batch, pending{t})) })
+	if err != nil {
+		return err
 	}
-	return err
+	c.pending.Store(new(pending))
+	c.log.Store(&log)
+	if c.journal != nil {
+		c.journal.checkpoint, c.journal.used = next, 0
+	}
+	return nil
 }
 
 // DeleteRange deletes the entries from lo to hi, both included.
 //
-// If that changes the end of the log, the tail is updated first. After a crash between the two steps, the entries after the
+// If that changes the end of the log, or the journal has entries, the tail is updated first.
+// After a crash between the two steps, the entries after the
 // tail are deleted when the store is opened.
 func (c *checked) DeleteRange(lo, hi uint64) error {
 	c.writing.Lock()
@@ -154,7 +170,7 @@ func (c *checked) DeleteRange(lo, hi uint64) error {
 		return nil
 	}
 	rest := log.without(lo, hi)
-	if rest.last() != log.last() {
+	if rest.last() != log.last() || len(*c.pending.Load()) > 0 {
 		if err := c.append(nil, rest); err != nil {
 			return err
 		}
@@ -243,6 +259,9 @@ func (c *checked) close() error {
 
 // abandon closes the file, whether or not it was opened completely.
 func (c *checked) abandon() error {
+	if c.journal != nil {
+		_ = c.journal.file.Close() // each write was synced
+	}
 	if c.conn != nil && c.broken.Load() == nil {
 		return c.bolt(c.conn.Close)
 	}

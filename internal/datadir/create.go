@@ -20,9 +20,13 @@ import (
 // tailIndex is the tail's key in the log's bucket: higher than that of any entry.
 const tailIndex = math.MaxUint64
 
-// tail returns the record with the index of the last entry; 0 for none.
-func tail(last uint64) (*raft.Log, error) {
-	return wrap(&raft.Log{Index: tailIndex, Data: binary.BigEndian.AppendUint64(nil, last)})
+// tail returns the record with the index of the last entry; 0 for none. With a journal, the checkpoint follows.
+func tail(last uint64, at checkpoint) (*raft.Log, error) {
+	b := binary.BigEndian.AppendUint64(nil, last)
+	if at.id != 0 {
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, at.id), at.generation)
+	}
+	return wrap(&raft.Log{Index: tailIndex, Data: b})
 }
 
 // wrap returns the entry that raft-boltdb stores for l. It has l's index, and everything else in the envelope.
@@ -62,7 +66,7 @@ func fill(path string) error {
 	if err != nil {
 		return err
 	}
-	t, err := tail(0)
+	t, err := tail(0, checkpoint{})
 	if err == nil {
 		err = conn.StoreLog(t)
 	}

@@ -38,6 +38,7 @@ const (
 	lockFile     = "lock"
 	identityFile = "node.json"
 	storeFile    = "raft.db"
+	journalFile  = storeFile + journalSuffix
 	auditDir     = "audit"
 	snapshotsDir = "snapshots" // the name that raft.FileSnapshotStore uses
 )
@@ -62,12 +63,15 @@ type Options struct {
 // Dir is a data directory that this process has locked. Its methods are not safe for concurrent use, except ID and those that
 // return paths.
 type Dir struct {
-	path   string
-	lock   *os.File
-	log    *slog.Logger
-	idMu   sync.Mutex // serializes changes of id while the node runs
-	id     identity
-	closed bool
+	path  string
+	lock  *os.File
+	log   *slog.Logger
+	idMu  sync.Mutex // serializes changes of id while the node runs
+	id    identity
+	store *Store // nil before OpenStore
+	// journaled is set once the store has a journal.
+	journaled bool
+	closed    bool
 }
 
 // Open opens the data directory at path, and creates it if it is missing. Its parent must exist. The error says what is wrong
@@ -182,6 +186,7 @@ func (d *Dir) OpenStore(o StoreOptions) (*Store, error) {
 	if err := d.storeCreated(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+	d.store, d.journaled = s, s.checked.journal != nil
 	return s, nil
 }
 

@@ -100,16 +100,23 @@ func (i identity) check() error {
 }
 
 // RaiseFormat records the cluster's format, so that older versions refuse the directory before they open anything in
-// it. It never lowers the format, and can be called concurrently with NoteKeyring.
+// it. From format 3 on, it then gives the open store a journal. It never lowers the format, and can be called concurrently with NoteKeyring.
 func (d *Dir) RaiseFormat(format int) error {
 	d.idMu.Lock()
 	defer d.idMu.Unlock()
-	if format <= d.id.Format {
+	if format > d.id.Format {
+		next := d.id
+		next.Format = format
+		if err := d.save(next); err != nil {
+			return err
+		}
+	}
+	if d.id.Format < journalFormat || d.store == nil || d.journaled {
 		return nil
 	}
-	next := d.id
-	next.Format = format
-	return d.save(next)
+	err := d.store.startJournal()
+	d.journaled = err == nil
+	return err
 }
 
 // save replaces node.json durably and atomically.
@@ -141,7 +148,7 @@ func replace(path string, b []byte) error {
 	}
 	_, err = f.Write(b)
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
+		return errors.Join(err, os.Remove(tmp)) // the disk may be full
 	}
 	if err := os.Rename(tmp, path); err != nil {
 		return err

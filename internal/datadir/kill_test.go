@@ -32,6 +32,9 @@ func writeForEver(path string) error {
 	if err != nil {
 		return err
 	}
+	if err := s.startJournal(); err != nil {
+		return err
+	}
 	last, err := s.LastIndex()
 	for i := last + 1; err == nil; i += 3 {
 		if err = s.StoreLogs(entries(i, i+2, 1)); err == nil {

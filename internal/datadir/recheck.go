@@ -21,7 +21,7 @@ func (d *Dir) Recheck() error {
 
 func (d *Dir) recheck() error {
 	d.idMu.Lock()
-	self, hasStore := d.id.ID, d.id.Store
+	self, needed := d.id.ID, d.storeFiles()
 	d.idMu.Unlock()
 	info, err := os.Stat(d.path)
 	if err != nil {
@@ -38,13 +38,26 @@ func (d *Dir) recheck() error {
 	case id.ID != self:
 		return fmt.Errorf("%s is that of another member: put this member's directory back", identityFile)
 	}
-	if _, err := os.Lstat(d.file(storeFile)); hasStore && errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s is missing: the node must join as a new member, with an empty directory", storeFile)
+	for _, name := range needed {
+		if _, err := os.Lstat(d.file(name)); errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%s is missing: the node must join as a new member, with an empty directory", name)
+		}
 	}
-	for _, name := range []string{".", lockFile, storeFile, snapshotsDir, auditDir} {
+	for _, name := range []string{".", lockFile, storeFile, journalFile, snapshotsDir, auditDir} {
 		if err := d.recheckEntry(name); err != nil && !errors.Is(err, fs.ErrNotExist) { // a start creates what is missing
 			return err
 		}
+	}
+	return nil
+}
+
+// storeFiles returns the files without which a start refuses the directory. idMu is held.
+func (d *Dir) storeFiles() []string {
+	switch {
+	case d.journaled:
+		return []string{storeFile, journalFile}
+	case d.id.Store:
+		return []string{storeFile}
 	}
 	return nil
 }
@@ -55,7 +68,7 @@ func (d *Dir) recheckEntry(name string) error {
 	info, err := os.Lstat(path)
 	switch {
 	case err != nil:
-	case name == lockFile, name == storeFile:
+	case name == lockFile, name == storeFile, name == journalFile:
 		err = checkFile(path, info)
 	case name == snapshotsDir:
 		return checkFolder(path) // a start corrects its mode

@@ -34,7 +34,8 @@ type StoreOptions struct {
 	syncLimit time.Duration // defaultSyncLimit if zero
 }
 
-// Store is a raft.LogStore and a raft.StableStore in one bbolt file. It is safe for concurrent use. It returns either what was
+// Store is a raft.LogStore and a raft.StableStore in one bbolt file, with a journal in front of it (see journal.go).
+// It is safe for concurrent use. It returns either what was
 // stored or an error. raft-boltdb alone would return a flipped bit as another entry, a missing page as a shorter log, and a
 // missing vote as no vote, and a damaged tree would end the process. A member that acts on such data can undo what the majority
 // has acknowledged. So:
@@ -90,6 +91,12 @@ func OpenStore(path string, o StoreOptions) (*Store, error) {
 	return &Store{Watchdog: Watch(c, o.syncLimit, alarm), checked: c}, nil
 }
 
+// startJournal gives the store a journal, unless it has one. No older release can open the store afterwards.
+func (s *Store) startJournal() error {
+	defer s.guard("creating the journal")()
+	return s.checked.startJournal()
+}
+
 // Close waits for the write in progress, and closes the file. Later calls return ErrClosed.
 func (s *Store) Close() error { return s.checked.close() }
 
@@ -129,6 +136,12 @@ func (c *checked) load() error {
 	}
 	c.log.Store(&log)
 	c.stable.Store(&found.stable)
+	c.pending.Store(new(pending))
+	if at := found.checkpoint(); at.id != 0 {
+		if err := c.replay(at); err != nil {
+			return err
+		}
+	}
 	if err := c.connect(); err != nil || behind == 0 || c.readOnly {
 		return err
 	}

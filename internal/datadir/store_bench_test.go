@@ -26,6 +26,10 @@ func batch(next *uint64, n int) []*raft.Log {
 func BenchmarkStoreLogs(b *testing.B) {
 	for _, n := range []int{1, 64} {
 		b.Run(fmt.Sprintf("entries=%d", n), func(b *testing.B) { benchStore(b, open(b, filepath.Join(b.TempDir(), "raft.db"), StoreOptions{}), n) })
+		b.Run(fmt.Sprintf("entries=%d/journal", n), func(b *testing.B) {
+			s, _ := journaled(b, StoreOptions{})
+			benchStore(b, s, n)
+		})
 		b.Run(fmt.Sprintf("entries=%d/plain-raft-boltdb", n), func(b *testing.B) {
 			s, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(b.TempDir(), "raft.db"), BoltOptions: boltOptions()})
 			must(b, err)

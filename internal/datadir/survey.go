@@ -237,7 +237,7 @@ func (s *survey) log(e element) error {
 // entries returns the entries up to the tail. If a crash interrupted the deletion of later entries, behind is the last
 // of those.
 func (s *survey) entries() (log spans, behind uint64, err error) {
-	if len(s.tail) != 8 {
+	if len(s.tail) != 8 && len(s.tail) != 24 {
 		return nil, 0, errShape
 	}
 	last := binary.BigEndian.Uint64(s.tail)
@@ -252,6 +252,14 @@ func (s *survey) entries() (log spans, behind uint64, err error) {
 		return nil, 0, fmt.Errorf("it ends at entry %d, but should end at %d", log.last(), last)
 	}
 	return log, behind, nil
+}
+
+// checkpoint returns what a tail that entries has accepted says about the journal.
+func (s *survey) checkpoint() checkpoint {
+	if len(s.tail) == 8 {
+		return checkpoint{}
+	}
+	return checkpoint{binary.BigEndian.Uint64(s.tail[8:]), binary.BigEndian.Uint64(s.tail[16:])}
 }
 
 // page is a page with its overflow pages.
