@@ -446,15 +446,17 @@ func (s *story) userKeys(t *testing.T) [][]byte {
 // logged decrypts all keys in the log of the first node, which is complete, and returns their number.
 func (s *story) logged(t *testing.T, open func(subject string, random uint64, sealed []byte)) int {
 	t.Helper()
-	content, err := os.ReadFile(filepath.Join(s.c.Nodes[0].Dir, "raft.db"))
-	path := filepath.Join(t.TempDir(), "raft.db")
-	if err == nil {
-		err = os.WriteFile(path, content, 0o600)
+	copied := t.TempDir()
+	for _, name := range []string{"raft.db", "raft.db.journal"} {
+		content, err := os.ReadFile(filepath.Join(s.c.Nodes[0].Dir, name))
+		if err == nil {
+			err = os.WriteFile(filepath.Join(copied, name), content, 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	store, err := datadir.OpenStore(path, datadir.StoreOptions{})
+	store, err := datadir.OpenStore(filepath.Join(copied, "raft.db"), datadir.StoreOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
