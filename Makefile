@@ -305,7 +305,7 @@ gateway-limits: ## Measure a gateway under 256 MiB with many tenants, watches an
 
 .PHONY: compare-check
 compare-check: ## Run the comparison at a tiny size, to see that it still works
-	cd test/compare && $(suite) -tokens 300 -turns 1 -turn 20ms -patient
+	cd test/compare && $(suite) -tokens 300 -turns 1 -turn 20ms -share -patient
 
 SESSIONS ?= 100000,1000000,10000000
 

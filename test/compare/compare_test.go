@@ -1,11 +1,12 @@
 //go:build linux
 
 // Package compare measures three Keyquorum processes, through the public client with default settings, against what a
-// service could build itself: golang-jwt with a key for each session in Redis, and writes to three etcd. The sides take
-// short turns, so that other work on the machine affects both. "make compare" runs it.
+// site could use instead: scs, oauth2-proxy or golang-jwt with sessions in Redis, and writes to three etcd. The sides
+// take turns, so that other work on the machine affects both. "make compare" runs it.
 package compare
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"slices"
@@ -18,10 +19,11 @@ import (
 
 var (
 	rowsFlag = flag.String("rows", "", "rows to measure, separated by commas; by default all: "+rowNames())
-	tlsFlag  = flag.String("tls", "both", "off, on or both")
+	tlsFlag  = flag.String("tls", "both", "off, on or both; without -rows, only a few rows are measured with TLS")
 	tokens   = flag.Int("tokens", 500_000, "sessions of the rows many and memory, and the most of any other")
-	turns    = flag.Int("turns", 5, "turns of each side in a row")
-	turnTime = flag.Duration("turn", 400*time.Millisecond, "length of a turn")
+	turns    = flag.Int("turns", 3, "turns of each side in a row")
+	turnTime = flag.Duration("turn", 2*time.Second, "length of a turn; the row site takes five times as long")
+	share    = flag.Bool("share", false, "start servers only once for each mode, which is quicker, and spoils the row memory")
 	warmTime = flag.Duration("warm", time.Minute, "longest time for filling a client's cache")
 	docs     = flag.String("docs", "", "folder with the performance.md that a run of all rows and modes updates")
 	profiles = flag.String("profile", "", "folder for a CPU profile of Keyquorum's callers in each row")
@@ -31,20 +33,39 @@ var (
 // row is one comparison.
 type row struct {
 	name    string
-	measure func(*site) result
+	topic   topic
+	traits  traits
+	measure func(*site) []result
 }
 
-// rows are in the order of measurement: a site only grows.
+type traits int
+
+const (
+	// alsoTLS means that a run of all rows measures this one with TLS too.
+	alsoTLS traits = 1 << iota
+	// fresh begins a stage: rows that share servers, and sessions that only grow.
+	fresh
+)
+
+// rows are in the order of measurement.
 var rows = []row{
-	{"issue-1", func(s *site) result { return s.issuing(1) }},
-	{"issue-64", func(s *site) result { return s.issuing(64) }},
-	{"issue-256", func(s *site) result { return s.issuing(256) }},
-	{"few", func(s *site) result { return s.inUse(min(1000, *tokens)) }},
-	{"unseen-1", func(s *site) result { return s.unseen(1, min(10_000, *tokens)) }},
-	{"unseen-64", func(s *site) result { return s.unseen(64, min(50_000, *tokens)) }},
-	{"memory", func(s *site) result { return s.memory(*tokens) }},
-	{"many", func(s *site) result { return s.inUse(*tokens) }},
+	{"few", verifying, 0, func(s *site) []result { return s.inUse(atMost(1000)) }},
+	{"require", serving, alsoTLS, func(s *site) []result { return s.guarding(atMost(50_000)) }},
+	{"unseen-1", verifying, 0, func(s *site) []result { return s.unseen(1, atMost(50_000)) }},
+	{"issue-1", writing, 0, func(s *site) []result { return s.issuing(1) }},
+	{"issue-8", writing, 0, func(s *site) []result { return s.issuing(8) }},
+	{"issue-64", writing, alsoTLS, func(s *site) []result { return s.issuing(64) }},
+	{"issue-256", writing, 0, func(s *site) []result { return s.issuing(256) }},
+	{"plain-64", writing, 0, func(s *site) []result { return s.issuingPlain(64) }},
+	{"refresh-8", writing, 0, func(s *site) []result { return s.refreshing(8, atMost(50_000)) }},
+	{"refresh-64", writing, alsoTLS, func(s *site) []result { return s.refreshing(64, atMost(50_000)) }},
+	{"wake-64", writing, 0, func(s *site) []result { return s.waking(64, atMost(50_000)) }},
+	{"memory", storing, fresh, func(s *site) []result { return s.memory(*tokens) }},
+	{"unseen-64", verifying, alsoTLS, func(s *site) []result { return s.unseen(64, atMost(200_000)) }},
+	{"many", verifying, 0, func(s *site) []result { return s.inUse(*tokens) }},
 }
+
+func atMost(sessions int) int { return min(sessions, *tokens) }
 
 func rowNames() string {
 	var names []string
@@ -54,18 +75,25 @@ func rowNames() string {
 	return strings.Join(names, ",")
 }
 
-func chosenRows(t *testing.T) []row {
+// stages returns the rows that the flags ask for in a mode.
+func stages(t *testing.T, m mode) (stages [][]row) {
 	t.Helper()
-	if *rowsFlag == "" {
-		return rows
-	}
-	names := strings.Split(*rowsFlag, ",")
+	names := strings.Split(cmp.Or(*rowsFlag, rowNames()), ",")
 	for _, name := range names {
 		if !slices.Contains(strings.Split(rowNames(), ","), name) {
 			t.Fatalf("-rows: there is no row %q: choose from %s", name, rowNames())
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !slices.Contains(names, r.name) })
+	for _, r := range rows {
+		if !slices.Contains(names, r.name) || bool(m) && *rowsFlag == "" && r.traits&alsoTLS == 0 {
+			continue
+		}
+		if stages == nil || r.traits&fresh != 0 && !*share {
+			stages = append(stages, nil)
+		}
+		stages[len(stages)-1] = append(stages[len(stages)-1], r)
+	}
+	return stages
 }
 
 // mode says whether all connections use mutual TLS.
@@ -84,28 +112,34 @@ func TestCompare(t *testing.T) {
 	if modes == nil || *tokens < 2*warmUpTokens || *turns < 1 {
 		t.Fatalf("-tls must be off, on or both, -tokens at least %d, and -turns at least 1", 2*warmUpTokens)
 	}
-	chosen, all := chosenRows(t), report{method: method(t)}
+	all := report{method: method(t)}
 	for _, m := range modes {
 		measured := series{mode: m}
-		ok := t.Run(m.String(), func(t *testing.T) {
-			s := newSite(t, m)
-			for _, r := range chosen {
-				s.row = r.name
-				begun := time.Now()
-				res := r.measure(s)
-				t.Logf("%s (%.0f s): %s", r.name, time.Since(begun).Seconds(), strings.Join(res.cells(), " | "))
-				measured.results = append(measured.results, res)
-			}
-		})
-		if !ok {
-			return
+		for _, stage := range stages(t, m) {
+			t.Run(fmt.Sprint(m, " from ", stage[0].name), func(t *testing.T) { measured.measure(t, stage) })
 		}
-		slices.Reverse(measured.results) // the largest site first
+		slices.SortStableFunc(measured.results, func(a, b result) int { return cmp.Compare(a.topic, b.topic) })
 		all.series = append(all.series, measured)
 	}
 	fmt.Print("\n", all.tables())
-	if *docs != "" && len(chosen) == len(rows) && len(modes) == 2 {
+	// A stage that fails does not discard the minutes that the others took.
+	if *docs != "" && *rowsFlag == "" && len(modes) == 2 && len(all.series[0].results) > 0 {
 		check(t, all.write(*docs))
+	}
+}
+
+// measure adds the results of rows that share new servers, and prints each at once.
+func (into *series) measure(t *testing.T, stage []row) {
+	t.Helper()
+	s := newSite(t, into.mode)
+	for _, r := range stage {
+		s.row = r.name
+		begun := time.Now()
+		for _, res := range r.measure(s) {
+			res.topic = r.topic
+			t.Logf("%s (%.0f s): %s", r.name, time.Since(begun).Seconds(), strings.Join(res.cells(), " | "))
+			into.results = append(into.results, res)
+		}
 	}
 }
 

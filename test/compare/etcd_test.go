@@ -72,8 +72,9 @@ func (e *etcd) leader() (leader *clientv3.Client) {
 // sessionRecord is as long as a session's key, the key's id and two times.
 var sessionRecord = strings.Repeat("x", 32+16+2*8)
 
-// putAtLeader returns a call that stores a new session, and neither makes a key nor signs a token.
-func (s *site) putAtLeader() call {
+// putAtLeader returns a call that stores a session, and neither makes a key nor signs a token. It takes turns among a
+// number of sessions; if that is unlimited, each is new.
+func (s *site) putAtLeader(sessions int) call {
 	e := s.etcd()
 	var leader *clientv3.Client
 	testkit.Await(s.t, "a leader of etcd", func() bool {
@@ -81,8 +82,8 @@ func (s *site) putAtLeader() call {
 		return leader != nil
 	})
 	return func(int) error {
-		user, id := names(e.written.Add(1))
-		_, err := leader.Put(background, user+"/"+id, sessionRecord)
+		n := int(e.written.Add(1)) % sessions
+		_, err := leader.Put(background, userOf(n)+[...]string{"/laptop", "/phone"}[n%2], sessionRecord)
 		return err
 	}
 }

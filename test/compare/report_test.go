@@ -21,18 +21,33 @@ import (
 	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
+// topic groups the results, in the order in which they are shown.
+type topic int
+
+const (
+	serving topic = iota
+	verifying
+	writing
+	storing
+)
+
+func (t topic) String() string {
+	return [...]string{"Serving requests", "Verifying tokens", "Logging in and refreshing", "Memory"}[t]
+}
+
 // result is a row of a table.
 type result struct {
+	topic        topic
 	what, peer   string
 	ours, theirs score
-	// bytes means that the figures are sizes, not calls per second.
-	bytes           bool
+	// cost is the unit of figures of which less is better; empty for calls per second.
+	cost            string
 	showAllocations bool
 }
 
 // ratio is above 1 where Keyquorum is better.
 func (r result) ratio() float64 {
-	if r.bytes {
+	if r.cost != "" {
 		return r.theirs.figures.median() / r.ours.figures.median()
 	}
 	return r.ours.figures.median() / r.theirs.figures.median()
@@ -42,13 +57,16 @@ func (r result) cells() []string {
 	return []string{r.what, r.cell(r.ours), r.peer, r.cell(r.theirs), "**" + rounded(r.ratio(), 2) + "**"}
 }
 
-func (r result) cell(s score) string {
-	text := rounded(s.figures.median(), 3)
-	if r.bytes {
-		text += " B"
-	} else {
-		text += "/s"
+// figure returns the median with its unit.
+func (r result) figure(s score) string {
+	if r.cost != "" {
+		return rounded(s.figures.median(), 3) + " " + r.cost
 	}
+	return rounded(s.figures.median(), 3) + "/s"
+}
+
+func (r result) cell(s score) string {
+	text := r.figure(s)
 	if len(s.figures) > 1 {
 		text += fmt.Sprintf(" ±%.0f%%", 50*(slices.Max(s.figures)-slices.Min(s.figures))/s.figures.median())
 	}
@@ -139,7 +157,7 @@ func TestReportReplacesOnlyItsBlock(t *testing.T) {
 	of := func(figures ...float64) score { return score{figures: figures} }
 	r := report{method: "Method.\n", series: []series{{mode: true, results: []result{
 		{what: "A & B", peer: "P", ours: of(13579, 12345, 11111), theirs: of(500)},
-		{what: "Size", peer: "P", ours: of(400), theirs: of(100), bytes: true},
+		{what: "Size", peer: "P", ours: of(400), theirs: of(100), cost: "B"},
 	}}}}
 	dir := t.TempDir()
 	file := filepath.Join(dir, "performance.md")

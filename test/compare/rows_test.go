@@ -53,7 +53,7 @@ func (s *site) refusesForgery(v verifier) {
 		return token[:strings.LastIndexByte(token, '.')] + other[strings.LastIndexByte(other, '.'):]
 	}
 	a, b := s.sessions[0], s.sessions[1]
-	forged := session{a.user, forge(a.ours, b.ours), forge(a.peers, b.peers)}
+	forged := session{user: a.user, ours: forge(a.ours, b.ours), peers: forge(a.peers, b.peers)}
 	s.run(load{1, 1, unlimited}, func(int) error {
 		switch err := v.verify(&forged); {
 		case err == nil:
@@ -79,8 +79,18 @@ func (s *site) leased() ourVerifier {
 	return kq
 }
 
+// fillCache verifies tokens until all are cached. A verdict is not always kept the first time, and a cache that is too
+// small never gets warm.
+func (s *site) fillCache(kq ourVerifier, all []session) {
+	for missed, end := true, time.Now().Add(*warmTime); missed && time.Now().Before(end); {
+		before := kq.Stats().Misses
+		s.run(load{256, len(all), time.Until(end)}, inOrder(kq, all))
+		missed = kq.Stats().Misses > before
+	}
+}
+
 // inUse measures verifications of tokens, chosen at random, that both clients have seen.
-func (s *site) inUse(n int) result {
+func (s *site) inUse(n int) []result {
 	const callers = 64
 	all := s.grow(n)
 	kq := s.leased()
@@ -88,16 +98,10 @@ func (s *site) inUse(n int) result {
 	peer := redisVerifier{s.connect(s.redis, rueidis.ClientOption{CacheSizeEachConn: 1<<20 + n<<12}), true}
 	defer peer.Close()
 	s.run(load{256, n, unlimited}, inOrder(peer, all))
-	// A verdict is not always kept the first time. A cache that is too small never gets warm.
-	for missed, end := true, time.Now().Add(*warmTime); missed && time.Now().Before(end); {
-		before := kq.Stats().Misses
-		s.run(load{256, n, time.Until(end)}, inOrder(kq, all))
-		missed = kq.Stats().Misses > before
-		s.t.Logf("a pass over all tokens had %d misses", kq.Stats().Misses-before)
-	}
+	s.fillCache(kq, all)
 
 	before, commands := kq.Stats(), s.redisGets()
-	our, their := s.byTurns(callers, unlimited, always(atRandom(kq, all)), always(atRandom(peer, all)))
+	our, their := s.byTurns(load{callers, unlimited, *turnTime}, always(atRandom(kq, all)), always(atRandom(peer, all)))
 	after := kq.Stats()
 	hits, misses := float64(after.Hits-before.Hits), float64(after.Misses-before.Misses)
 	s.t.Logf("Keyquorum answered %.2f%% from its cache", 100*hits/(hits+misses))
@@ -106,10 +110,10 @@ func (s *site) inUse(n int) result {
 	}
 	s.refusesForgery(kq)
 	s.refusesForgery(peer)
-	return result{
+	return []result{{
 		what: fmt.Sprintf("Verify, %s tokens in use, %s", grouped(n), callersText(callers)),
 		peer: "rueidis with its cache", ours: our, theirs: their, showAllocations: true,
-	}
+	}}
 }
 
 // redisGets returns how often Redis was asked for a key that it has.
@@ -134,7 +138,7 @@ var pipelines = []rueidis.ClientOption{
 }
 
 // unseen measures first verifications. In each turn, a new Keyquorum client sees each token at most once.
-func (s *site) unseen(callers, n int) result {
+func (s *site) unseen(callers, n int) []result {
 	all := s.grow(n)[warmUpTokens:]
 	var peers []side
 	for _, option := range pipelines {
@@ -155,40 +159,27 @@ func (s *site) unseen(callers, n int) result {
 		s.refusesForgery(kq)
 		kq.Close()
 	}
-	our, their := s.byTurns(callers, len(all), func() call {
+	our, their := s.byTurns(load{callers, len(all), *turnTime}, func() call {
 		retire()
 		kq = s.leased()
 		hits = kq.Stats().Hits
 		return inOrder(kq, all)
 	}, peers...)
 	retire()
-	return result{
+	return []result{{
 		what: "Verify, unseen tokens, " + callersText(callers), peer: "rueidis, pipelined", ours: our, theirs: their,
-	}
-}
-
-// issuing measures the beginning of new sessions.
-func (s *site) issuing(callers int) result {
-	issue := func(int) error {
-		_, _, err := s.issue()
-		return err
-	}
-	for _, c := range []call{issue, s.putAtLeader()} {
-		s.run(load{callers, unlimited, *turnTime}, c.repeated()) // connects, and grows the files
-	}
-	our, their := s.byTurns(callers, unlimited, always(issue), s.putAtLeader)
-	return result{what: "Issue, " + callersText(callers), peer: "etcd, a put at the leader", ours: our, theirs: their}
+	}}
 }
 
 // memory measures by how much each session has grown the resident memory of each node, right after the last login.
-func (s *site) memory(n int) result {
+func (s *site) memory(n int) []result {
 	s.grow(n)
-	res := result{what: fmt.Sprintf("Resident memory per session, %s or more", grouped(n)), peer: "Redis", bytes: true}
+	res := result{what: fmt.Sprintf("Resident memory per session, %s sessions", grouped(n)), peer: "Redis, signing keys only", cost: "B"}
 	for i, node := range s.cluster.Nodes {
-		res.ours.figures = append(res.ours.figures, (resident(s.t, node.PID())-s.empty[i])/float64(s.issued.Load()))
+		res.ours.figures = append(res.ours.figures, (resident(s.t, node.PID())-s.empty[i])/float64(n))
 	}
-	res.theirs.figures = sample{(resident(s.t, s.redis.pid) - s.redis.empty) / float64(len(s.sessions))}
-	return res
+	res.theirs.figures = sample{(resident(s.t, s.redis.pid) - s.redis.empty) / float64(n)}
+	return []result{res}
 }
 
 func callersText(n int) string {

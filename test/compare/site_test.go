@@ -8,10 +8,13 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/internal/certs"
@@ -24,7 +27,7 @@ import (
 // background is the context of all calls. rueidis is faster with one that cannot be cancelled.
 var background = context.Background()
 
-// site has the servers of one mode, and the sessions that Keyquorum and Redis both know.
+// site has the servers of one stage, and the sessions that Keyquorum and Redis both know.
 type site struct {
 	t    *testing.T
 	mode mode
@@ -37,6 +40,8 @@ type site struct {
 	issuer         *client.Client
 	redis          *redis
 	etcd           func() *etcd
+	// processes has the ids of the processes whose processor time is measured, by what they are.
+	processes map[string][]int
 
 	sessions []session
 	// issued counts the sessions in the cluster, with those that the rows for Issue have left.
@@ -45,22 +50,32 @@ type site struct {
 	empty []float64
 }
 
-// session has a token for each side, with the same header and claims.
-type session struct{ user, ours, peers string }
+// session has an access token for each side, with the same header and claims, and Keyquorum's refresh token.
+type session struct{ user, id, ours, peers, refresh string }
 
 func newSite(t *testing.T, m mode) *site {
 	t.Helper()
-	s := &site{t: t, mode: m}
+	s := &site{t: t, mode: m, processes: map[string][]int{"callers": {os.Getpid()}}}
 	if m {
 		s.cluster = e2e.New(t, 3)
-		s.caller = s.cluster.CA().Client(t, "service", identity.Issuer, identity.Verifier)
+		s.caller = s.cluster.CA().Client(t, "service", identity.Issuer, identity.Verifier, identity.Revoker)
 		s.server = s.cluster.CA().Node(t, "peer", "127.0.0.1")
 	} else {
 		s.cluster = e2e.NewInsecure(t, 3)
 	}
 	s.cluster.Found()
+	leader := s.cluster.Leader()
 	for _, n := range s.cluster.Nodes {
+		testkit.Eventually(t, func() error { // a node gets its journal when the cluster has raised its format
+			_, err := os.Stat(filepath.Join(n.Dir, "raft.db.journal"))
+			return err
+		})
 		s.empty = append(s.empty, resident(t, n.PID()))
+		role := "followers"
+		if n == leader {
+			role = "leader"
+		}
+		s.processes[role] = append(s.processes[role], n.PID())
 	}
 	s.issuer, s.redis, s.etcd = s.newClient(), s.startRedis(), sync.OnceValue(s.startEtcd)
 	return s
@@ -88,41 +103,44 @@ func (s *site) peerTLS() *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: roots, MinVersion: tls.VersionTLS13}
 }
 
-// names returns the user and the id of the session with a number. Each user has two sessions.
-func names(n int64) (user, id string) {
-	return fmt.Sprintf("user-%08d", n/2), [...]string{"laptop", "phone"}[n%2]
-}
+// userOf returns the user of the session with a number. Each user has two sessions.
+func userOf(n int) string { return fmt.Sprintf("user-%08d", n/2) }
 
-// issue begins a new session.
-func (s *site) issue() (user, token string, err error) {
-	user, id := names(s.issued.Add(1))
-	issued, err := s.issuer.Issue(background, user, nil, client.InSession(id))
-	if err == nil && (issued.Session != id || issued.Reveal() == "") {
-		err = fmt.Errorf("%w: Issue returned no token for the session %s", errWrong, id)
+// logIn begins a new session with a refresh token. A ttl of 0 is the cluster's default.
+func (s *site) logIn(ttl time.Duration) (session, error) {
+	user := userOf(int(s.issued.Add(1)))
+	issued, err := s.issuer.Issue(background, user, nil, client.WithRefresh(0, 0), client.WithTTL(ttl))
+	if err == nil && (issued.Session == "" || issued.Reveal() == "" || issued.RevealRefresh() == "") {
+		err = fmt.Errorf("%w: Issue returned no session with two tokens for %s", errWrong, user)
 	}
-	return user, issued.Reveal(), err
+	return session{user: user, id: issued.Session, ours: issued.Reveal(), refresh: issued.RevealRefresh()}, err
 }
 
 // grow returns n sessions, and begins those that are missing.
 func (s *site) grow(n int) []session {
 	added := make([]session, max(0, n-len(s.sessions)))
-	_, err := load{512, len(added), unlimited}.run(call(func(i int) (err error) {
+	s.prepare(512, len(added), func(i int) (err error) {
 		a := &added[i]
-		if a.user, a.ours, err = s.issue(); err == nil {
+		if *a, err = s.logIn(0); err == nil {
 			a.peers, err = s.redis.issueLike(a.ours)
 		}
 		return err
-	}).repeated())
-	check(s.t, err)
+	})
 	s.sessions = append(s.sessions, added...)
 	return s.sessions[:n]
 }
 
-// spawn runs a peer's server until the end of the test, and returns its process id.
+// spawn runs a peer's server until the end of the stage, and returns its process id.
 func (s *site) spawn(program string, args ...string) int {
-	p := process.Start(s.t, process.Command(testkit.Program(s.t, program), args...))
+	return s.start(program, process.Command(testkit.Program(s.t, program), args...)).PID()
+}
+
+// start runs a command until the end of the stage, and counts its processor time under a name.
+func (s *site) start(name string, cmd *exec.Cmd) *process.Process {
+	p := process.Start(s.t, cmd)
 	s.t.Cleanup(p.Kill) // the members of etcd take seconds to stop one by one
-	return p.PID()
+	s.processes[name] = append(s.processes[name], p.PID())
+	return p
 }
 
 // procField returns a value from a file of /proc that has lines of the form "name: value"; empty if there is none.

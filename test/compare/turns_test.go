@@ -5,18 +5,22 @@ package compare
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
 	"runtime"
 	"runtime/pprof"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
+	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
 // errWrong marks an answer that no load on the machine excuses.
@@ -90,11 +94,27 @@ type score struct {
 	figures sample
 	// allocations are those of the callers' process, for each call.
 	allocations sample
+	// processor has the microseconds of processor time for each call, by the names of site.processes.
+	processor map[string]sample
+}
+
+// busy lists the processes that have a share of at least 1% in the processor time.
+func (s score) busy() string {
+	var sum float64
+	for _, times := range s.processor {
+		sum += times.median()
+	}
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(s.processor)) {
+		if used := s.processor[name].median(); used > sum/100 {
+			parts = append(parts, name+" "+rounded(used, 3))
+		}
+	}
+	return fmt.Sprintf("%s µs (%s), %.0f allocs", rounded(sum, 3), strings.Join(parts, ", "), s.allocations.median())
 }
 
 // byTurns measures calls per second. Of several setups of the peer, the fastest counts.
-func (s *site) byTurns(callers, calls int, ours side, peers ...side) (our, peer score) {
-	l := load{callers, calls, *turnTime}
+func (s *site) byTurns(l load, ours side, peers ...side) (our, peer score) {
 	sides := append([]side{ours}, peers...)
 	scores := make([]score, len(sides))
 	for turn := range *turns {
@@ -106,20 +126,52 @@ func (s *site) byTurns(callers, calls int, ours side, peers ...side) (our, peer 
 	if *profiles != "" {
 		s.profile(l, ours)
 	}
-	return scores[0], slices.MaxFunc(scores[1:], func(a, b score) int {
+	our, peer = scores[0], slices.MaxFunc(scores[1:], func(a, b score) int {
 		return cmp.Compare(a.figures.median(), b.figures.median())
 	})
+	s.t.Logf("%s, for each call: Keyquorum %s; peer %s", s.row, our.busy(), peer.busy())
+	return our, peer
 }
 
 func (s *site) turn(l load, c call, into *score) {
 	runtime.GC() // no side collects the other's garbage
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	begun := time.Now()
+	used, begun := s.processorTimes(), time.Now()
 	made := float64(s.run(l, c))
 	into.figures = append(into.figures, made/time.Since(begun).Seconds())
+	if into.processor == nil {
+		into.processor = map[string]sample{}
+	}
+	for name, total := range s.processorTimes() {
+		into.processor[name] = append(into.processor[name], float64((total-used[name]).Microseconds())/made)
+	}
 	runtime.ReadMemStats(&after)
 	into.allocations = append(into.allocations, float64(after.Mallocs-before.Mallocs)/made)
+}
+
+func (s *site) processorTimes() map[string]time.Duration {
+	times := map[string]time.Duration{}
+	for name, pids := range s.processes {
+		for _, pid := range pids {
+			times[name] += e2e.ProcessorTime(s.t, pid)
+		}
+	}
+	return times
+}
+
+// prepare makes a number of calls that are not measured, and repeats those that fail.
+func (s *site) prepare(callers, calls int, c call) {
+	_, err := load{callers, calls, unlimited}.run(c.repeated())
+	check(s.t, err)
+}
+
+// warmUp makes calls for a part of a turn, so that connections are open and files have grown.
+func (s *site) warmUp(callers int, calls ...call) {
+	for _, c := range calls {
+		_, err := load{callers, unlimited, *turnTime / 5}.run(c.repeated())
+		check(s.t, err)
+	}
 }
 
 // run fails the test at the first error.
