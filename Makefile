@@ -295,16 +295,23 @@ chaos: chaos-image $(if $(upgrading),chaos-builds) ## Break a cluster in contain
 bench: ## Run the benchmarks of PKGS that match BENCH
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(PKGS)
 
+# The gateway's peer takes minutes to build, so compare-check does without it.
+OAUTH2_PROXY_VERSION := v7.15.6
+OAUTH2_PROXY         := $(TOOLS)/oauth2-proxy-$(OAUTH2_PROXY_VERSION)/oauth2-proxy
+$(OAUTH2_PROXY):
+	GOBIN=$(@D) $(call static,install) github.com/oauth2-proxy/oauth2-proxy/v7@$(OAUTH2_PROXY_VERSION)
+
 .PHONY: compare
-compare: ## Compare with Redis and etcd, and write docs/reference/performance.md; one row: ARGS='-rows issue-64 -tls off'
-	cd test/compare && KQ_TESTS=full $(GO) test -count 1 -v -timeout 30m -run TestCompare -docs ../../docs/reference $(ARGS)
+compare: $(OAUTH2_PROXY) ## Compare with scs, oauth2-proxy, Redis and etcd, and write docs/reference/performance.md; one row: ARGS='-rows issue-64 -tls off'
+	cd test/compare && KQ_TESTS=full $(GO) test -count 1 -v -timeout 30m -run TestCompare \
+	  -oauth2-proxy $(OAUTH2_PROXY) -docs ../../docs/reference $(ARGS)
 
 .PHONY: gateway-limits
 gateway-limits: ## Measure a gateway under 256 MiB with many tenants, watches and connections; needs docker and 20,000 open files
 	KQ_TESTS=full $(GO) test -run '^$$' -bench Limits -benchtime 1x -timeout 30m ./test/gateways
 
 .PHONY: compare-check
-compare-check: ## Run the comparison at a tiny size, to see that it still works
+compare-check: ## Run the comparison at a tiny size and without oauth2-proxy, to see that it still works
 	cd test/compare && $(suite) -tokens 300 -turns 1 -turn 20ms -share -patient
 
 SESSIONS ?= 100000,1000000,10000000

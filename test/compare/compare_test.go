@@ -28,6 +28,8 @@ var (
 	docs     = flag.String("docs", "", "folder with the performance.md that a run of all rows and modes updates")
 	profiles = flag.String("profile", "", "folder for a CPU profile of Keyquorum's callers in each row")
 	patient  = flag.Bool("patient", false, "repeat calls that find no server available, for an overloaded machine")
+
+	oauth2Proxy = flag.String("oauth2-proxy", "", "path of that program; without it, the row gateway is left out")
 )
 
 // row is one comparison.
@@ -51,6 +53,7 @@ const (
 var rows = []row{
 	{"few", verifying, 0, func(s *site) []result { return s.inUse(atMost(1000)) }},
 	{"require", serving, alsoTLS, func(s *site) []result { return s.guarding(atMost(50_000)) }},
+	{"gateway", serving, 0, func(s *site) []result { return s.authorizing(atMost(5000)) }},
 	{"unseen-1", verifying, 0, func(s *site) []result { return s.unseen(1, atMost(50_000)) }},
 	{"issue-1", writing, 0, func(s *site) []result { return s.issuing(1) }},
 	{"issue-8", writing, 0, func(s *site) []result { return s.issuing(8) }},
@@ -60,6 +63,7 @@ var rows = []row{
 	{"refresh-8", writing, 0, func(s *site) []result { return s.refreshing(8, atMost(50_000)) }},
 	{"refresh-64", writing, alsoTLS, func(s *site) []result { return s.refreshing(64, atMost(50_000)) }},
 	{"wake-64", writing, 0, func(s *site) []result { return s.waking(64, atMost(50_000)) }},
+	{"site", visiting, fresh, func(s *site) []result { return s.wholeSite(atMost(100_000)) }},
 	{"memory", storing, fresh, func(s *site) []result { return s.memory(*tokens) }},
 	{"unseen-64", verifying, alsoTLS, func(s *site) []result { return s.unseen(64, atMost(200_000)) }},
 	{"many", verifying, 0, func(s *site) []result { return s.inUse(*tokens) }},

@@ -4,6 +4,7 @@ package compare
 
 import (
 	"cmp"
+	"debug/buildinfo"
 	"errors"
 	"fmt"
 	"math"
@@ -25,14 +26,15 @@ import (
 type topic int
 
 const (
-	serving topic = iota
+	visiting topic = iota
+	serving
 	verifying
 	writing
 	storing
 )
 
 func (t topic) String() string {
-	return [...]string{"Serving requests", "Verifying tokens", "Logging in and refreshing", "Memory"}[t]
+	return [...]string{"A whole site", "Guarding a request", "Verifying tokens", "Logging in and refreshing", "Memory"}[t]
 }
 
 // result is a row of a table.
@@ -43,6 +45,8 @@ type result struct {
 	// cost is the unit of figures of which less is better; empty for calls per second.
 	cost            string
 	showAllocations bool
+	// note is a sentence for below the table.
+	note string
 }
 
 // ratio is above 1 where Keyquorum is better.
@@ -111,6 +115,11 @@ func (r report) tables() string {
 			fmt.Fprintf(&b, "| %s |\n", strings.Join(res.cells(), " | "))
 		}
 		b.WriteString("\n")
+		for _, res := range s.results {
+			if res.note != "" {
+				b.WriteString(res.note + "\n\n")
+			}
+		}
 	}
 	return b.String() + r.method
 }
@@ -129,10 +138,10 @@ func (r report) write(dir string) error {
 	if !found {
 		return fmt.Errorf("%s needs the lines %q and %q", file, beginMark, endMark)
 	}
-	block := "![The ratios of the tables below](compare.svg)\n\n" + r.tables()
+	block := "![The ratios of the first table below](compare.svg)\n\n" + r.tables()
 	return errors.Join(
 		os.WriteFile(file, []byte(before+beginMark+block+endMark+after), 0o644),
-		os.WriteFile(filepath.Join(dir, "compare.svg"), []byte(r.plot()), 0o644))
+		os.WriteFile(filepath.Join(dir, "compare.svg"), []byte(r.series[0].plot()), 0o644))
 }
 
 // method says how and with what the figures are measured.
@@ -144,31 +153,41 @@ func method(t *testing.T) string {
 		return string(regexp.MustCompile(`\d+\.\d+\.\d+`).Find(out))
 	}
 	module := func(path string) string { return version("go", "list", "-m", "-f", "{{.Version}}", path) }
-	return fmt.Sprintf(`Each rate is the median of %d runs of %s, and memory is the median of the three nodes. ± is half of their range.
-A ratio above 1 means that Keyquorum does better. Callers and servers share %d cores (%s).
-Measured in %s with %s, Redis %s, rueidis %s with golang-jwt %s, and etcd %s with client %s.
-`, *turns, *turnTime, runtime.NumCPU(), cmp.Or(procField(t, "/proc/cpuinfo", "model name"), runtime.GOARCH),
+	proxy := "The row for the gateway is left out: oauth2-proxy was not built."
+	if *oauth2Proxy != "" {
+		built, err := buildinfo.ReadFile(*oauth2Proxy)
+		check(t, err)
+		proxy = "The gateway's peer is oauth2-proxy " + strings.TrimPrefix(built.Main.Version, "v") + "."
+	}
+	return fmt.Sprintf(`Each figure is the median of %d turns of %s, or of %s for the site. Memory is the median of the three nodes.
+± is half of their range. A ratio above 1 means that Keyquorum does better. Callers and servers share %d cores (%s).
+Redis is one server without replicas or persistence, while Keyquorum and etcd have three nodes that sync to disk.
+Measured in %s with %s, Redis %s, rueidis %s with golang-jwt %s, scs %s, and etcd %s with client %s.
+%s
+`, *turns, *turnTime, siteTurns**turnTime, runtime.NumCPU(), cmp.Or(procField(t, "/proc/cpuinfo", "model name"), runtime.GOARCH),
 		time.Now().Format("January 2006"), runtime.Version(), version("redis-server", "--version"),
-		module("github.com/redis/rueidis"), module("github.com/golang-jwt/jwt/v5"),
-		version("etcd", "--version"), module("go.etcd.io/etcd/client/v3"))
+		module("github.com/redis/rueidis"), module("github.com/golang-jwt/jwt/v5"), module("github.com/alexedwards/scs/v2"),
+		version("etcd", "--version"), module("go.etcd.io/etcd/client/v3"), proxy)
 }
 
 func TestReportReplacesOnlyItsBlock(t *testing.T) {
 	of := func(figures ...float64) score { return score{figures: figures} }
 	r := report{method: "Method.\n", series: []series{{mode: true, results: []result{
 		{what: "A & B", peer: "P", ours: of(13579, 12345, 11111), theirs: of(500)},
-		{what: "Size", peer: "P", ours: of(400), theirs: of(100), cost: "B"},
+		{what: "Size", peer: "P", ours: of(400), theirs: of(100), cost: "B", note: "Note."},
 	}}}}
 	dir := t.TempDir()
 	file := filepath.Join(dir, "performance.md")
 	check(t, os.WriteFile(file, []byte("before\n"+beginMark+"old\n"+endMark+"after\n"), 0o600))
 	check(t, r.write(dir))
-	want := "before\n" + beginMark + `![The ratios of the tables below](compare.svg)
+	want := "before\n" + beginMark + `![The ratios of the first table below](compare.svg)
 
 | with TLS | Keyquorum | peer | peer's result | ratio |
 |---|--:|---|--:|--:|
 | A & B | 12,300/s ±10% | P | 500/s | **25** |
 | Size | 400 B | P | 100 B | **0.25** |
+
+Note.
 
 Method.
 ` + endMark + "after\n"

@@ -71,7 +71,8 @@ func (s *site) refreshesWell(a *session) {
 	})
 }
 
-// refreshing measures refreshes of active sessions. There are so many that none uses up its budget.
+// refreshing measures refreshes of active sessions. There are so many that none uses up its budget. A session
+// is refreshed more often than every five minutes, so it gets no new refresh token.
 func (s *site) refreshing(callers, n int) []result {
 	all := s.grow(n)[:n-n%callers] // each session has one caller
 	defer s.refreshesWell(&all[0])
