@@ -22,7 +22,7 @@ var (
 	tlsFlag  = flag.String("tls", "both", "off, on or both; without -rows, only a few rows are measured with TLS")
 	tokens   = flag.Int("tokens", 500_000, "sessions of the rows many and memory, and the most of any other")
 	turns    = flag.Int("turns", 3, "turns of each side in a row")
-	turnTime = flag.Duration("turn", 2*time.Second, "length of a turn; the row site takes five times as long")
+	turnTime = flag.Duration("turn", 2*time.Second, "length of a turn; those of the row site are four times as long")
 	share    = flag.Bool("share", false, "start servers only once for each mode, which is quicker, and spoils the row memory")
 	warmTime = flag.Duration("warm", time.Minute, "longest time for filling a client's cache")
 	docs     = flag.String("docs", "", "folder with the performance.md that a run of all rows and modes updates")
@@ -52,7 +52,7 @@ const (
 // rows are in the order of measurement.
 var rows = []row{
 	{"few", verifying, 0, func(s *site) []result { return s.inUse(atMost(1000)) }},
-	{"require", serving, alsoTLS, func(s *site) []result { return s.guarding(atMost(50_000)) }},
+	{"require", serving, 0, func(s *site) []result { return s.guarding(atMost(50_000)) }},
 	{"gateway", serving, 0, func(s *site) []result { return s.authorizing(atMost(5000)) }},
 	{"unseen-1", verifying, 0, func(s *site) []result { return s.unseen(1, atMost(50_000)) }},
 	{"issue-1", writing, 0, func(s *site) []result { return s.issuing(1) }},
@@ -61,7 +61,7 @@ var rows = []row{
 	{"issue-256", writing, 0, func(s *site) []result { return s.issuing(256) }},
 	{"plain-64", writing, 0, func(s *site) []result { return s.issuingPlain(64) }},
 	{"refresh-8", writing, 0, func(s *site) []result { return s.refreshing(8, atMost(50_000)) }},
-	{"refresh-64", writing, alsoTLS, func(s *site) []result { return s.refreshing(64, atMost(50_000)) }},
+	{"refresh-64", writing, 0, func(s *site) []result { return s.refreshing(64, atMost(50_000)) }},
 	{"wake-64", writing, 0, func(s *site) []result { return s.waking(64, atMost(50_000)) }},
 	{"site", visiting, fresh, func(s *site) []result { return s.wholeSite(atMost(100_000)) }},
 	{"memory", storing, fresh, func(s *site) []result { return s.memory(*tokens) }},
@@ -118,31 +118,31 @@ func TestCompare(t *testing.T) {
 	}
 	all := report{method: method(t)}
 	for _, m := range modes {
-		measured := series{mode: m}
+		all.series = append(all.series, series{mode: m})
+		measured := &all.series[len(all.series)-1]
 		for _, stage := range stages(t, m) {
 			t.Run(fmt.Sprint(m, " from ", stage[0].name), func(t *testing.T) { measured.measure(t, stage) })
+			slices.SortStableFunc(measured.results, func(a, b result) int { return cmp.Compare(a.topic, b.topic) })
+			// A run that fails or is interrupted keeps what the earlier stages have measured.
+			if *docs != "" && *rowsFlag == "" && len(modes) == 2 && len(measured.results) > 0 {
+				check(t, all.write(*docs))
+			}
 		}
-		slices.SortStableFunc(measured.results, func(a, b result) int { return cmp.Compare(a.topic, b.topic) })
-		all.series = append(all.series, measured)
 	}
 	fmt.Print("\n", all.tables())
-	// A stage that fails does not discard the minutes that the others took.
-	if *docs != "" && *rowsFlag == "" && len(modes) == 2 && len(all.series[0].results) > 0 {
-		check(t, all.write(*docs))
-	}
 }
 
 // measure adds the results of rows that share new servers, and prints each at once.
-func (into *series) measure(t *testing.T, stage []row) {
+func (s *series) measure(t *testing.T, stage []row) {
 	t.Helper()
-	s := newSite(t, into.mode)
+	servers := newSite(t, s.mode)
 	for _, r := range stage {
-		s.row = r.name
+		servers.row = r.name
 		begun := time.Now()
-		for _, res := range r.measure(s) {
+		for _, res := range r.measure(servers) {
 			res.topic = r.topic
 			t.Logf("%s (%.0f s): %s", r.name, time.Since(begun).Seconds(), strings.Join(res.cells(), " | "))
-			into.results = append(into.results, res)
+			s.results = append(s.results, res)
 		}
 	}
 }

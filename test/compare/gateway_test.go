@@ -4,7 +4,7 @@ package compare
 
 import (
 	"crypto/rand"
-	"crypto/sha1" //nolint:gosec // the only quick hash of htpasswd; logins are not measured
+	"crypto/sha1"
 	"encoding/base64"
 	"fmt"
 	mathrand "math/rand/v2"
@@ -58,7 +58,7 @@ func (s *site) startGateway(callers int) authServer {
 // requests.
 func (s *site) startOAuth2Proxy(callers int, all []session) (authServer, []string) {
 	password := rand.Text()
-	hash := sha1.Sum([]byte(password)) //nolint:gosec // see the import
+	hash := sha1.Sum([]byte(password)) // the only quick hash of htpasswd; logins are not measured
 	var users []byte
 	for _, a := range all {
 		users = fmt.Appendf(users, "%s:{SHA}%s\n", a.user, base64.StdEncoding.EncodeToString(hash[:]))

@@ -13,7 +13,7 @@ import (
 const (
 	plotWidth, margin     = 860, 20
 	axisLeft, axisRight   = 440, 790
-	plotTop               = 88
+	plotTop               = 100
 	topicHeight           = 30
 	rowHeight, barHeight  = 38, 16
 	legendHeight, padding = 16, 14
@@ -100,8 +100,8 @@ func (s series) plot() string {
 	c.WriteString("<title>" + title + "</title>\n" + plotStyle)
 	c.rect("paper", 0, 0, plotWidth, height)
 	c.text("title", margin, 32, title)
-	c.text("soft", margin, 52, fmt.Sprintf("Right of 1× is better, on a logarithmic scale. One machine, %s. "+
-		"Keyquorum and etcd have three nodes; Redis is one unreplicated server.", s.mode))
+	c.text("soft", margin, 52, "Right of 1× is better. The scale is logarithmic.")
+	c.text("soft", margin, 68, fmt.Sprintf("One machine, %s. Keyquorum and etcd have three nodes; Redis is one unreplicated server.", s.mode))
 	for _, tick := range []float64{0.03, 0.1, 0.3, 3, 10, 30, 100, 300} {
 		if c.low <= tick && tick <= c.high {
 			c.gridLine("grid", tick, bottom)

@@ -142,6 +142,9 @@ func (s *site) unseen(callers, n int) []result {
 	all := s.grow(n)[warmUpTokens:]
 	var peers []side
 	for _, option := range pipelines {
+		if callers == 1 && option.MaxFlushDelay > 0 {
+			continue // nobody would join the call that waits
+		}
 		peer := redisVerifier{s.connect(s.redis, option), false}
 		defer peer.Close() //nolint:gocritic,revive // all are in use until the row ends
 		s.refusesForgery(peer)

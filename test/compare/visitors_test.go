@@ -17,7 +17,7 @@ import (
 const (
 	apps, siteCallers = 4, 64
 	// siteTurns is how many times longer its turns are than others.
-	siteTurns        = 5
+	siteTurns        = 4
 	logoutsPerSecond = 5
 	// Lifetimes of access tokens are spread evenly up to the default, so that they expire all through a short run.
 	shortestTTL, longestTTL = 2 * time.Second, 15 * time.Minute
