@@ -158,9 +158,8 @@ func (c *checked) append(batch []*raft.Log, log spans) error {
 
 // DeleteRange deletes the entries from lo to hi, both included.
 //
-// If that changes the end of the log, or the journal has entries, the tail is updated first.
-// After a crash between the two steps, the entries after the
-// tail are deleted when the store is opened.
+// If that changes the end of the log, or the journal has entries, the tail is updated first. After a crash between the
+// two steps, the entries after the tail are deleted when the store is opened.
 func (c *checked) DeleteRange(lo, hi uint64) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -36,6 +37,7 @@ type step struct {
 
 var script = []step{
 	{store: entries(1, 3, 1)},
+	{},
 	{start: true},
 	{store: entries(4, 4, 1)},
 	{store: []*raft.Log{padded(5, 3), padded(6, 1)}},
@@ -66,6 +68,8 @@ func init() {
 		os.Exit(0)
 	}
 }
+
+func (s step) reopens() bool { return s.store == nil && s.delete == span{} && s.term == 0 && !s.start }
 
 // takeSteps calls getppid after each step, which tells the tracer that it is acknowledged.
 func takeSteps(path string) error {
@@ -138,6 +142,15 @@ func filesIn(t *testing.T, dir string) files {
 	return all
 }
 
+var seed = maphash.MakeSeed()
+
+func (f files) sum() (sum uint64) {
+	for name, b := range f {
+		sum += maphash.String(seed, fmt.Sprint(name, maphash.Bytes(seed, b)))
+	}
+	return sum
+}
+
 // disk knows what is durable: names by a sync of the directory, and contents by a sync of the file.
 type disk struct {
 	names    map[string]uint64
@@ -163,16 +176,20 @@ func (d *disk) sync(t *testing.T, dir, path string) {
 	}
 }
 
-// cut returns the files after a power cut, at which keep decides about each name and sector that is not synced.
-func (d *disk) cut(t *testing.T, dir string, keep func() bool) files {
+// cut returns what a power cut leaves of the files in dir. keep decides about each name and sector that is not synced.
+func (d *disk) cut(t *testing.T, dir string, all files, keep func() bool) files {
 	t.Helper()
 	left := files{}
-	for name, written := range filesIn(t, dir) {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		written := all[name]
 		id := inode(t, filepath.Join(dir, name))
 		if d.names[name] != id && !keep() {
 			continue
 		}
-		b := slices.Clone(d.contents[id])
+		if left[name] = d.contents[id]; bytes.Equal(left[name], written) {
+			continue
+		}
+		b := slices.Clone(left[name])
 		for at := 0; at < len(written); at += sectorSize {
 			sector := written[at:min(at+sectorSize, len(written))]
 			if !bytes.HasPrefix(b[min(at, len(b)):], sector) && keep() {
@@ -221,6 +238,9 @@ func trace(t *testing.T, path string, stopped func(pid, call, argument int)) {
 
 func TestACrashAtEachWriteAndSyncLosesNothing(t *testing.T) {
 	testkit.Full(t)
+	if unix.Access("/dev/shm", unix.W_OK) == nil {
+		t.Setenv("GOTMPDIR", "/dev/shm") // the disk is simulated, so a real one would only cost time
+	}
 	dir, scratch := t.TempDir(), t.TempDir()
 	d, random := &disk{map[string]uint64{}, map[uint64][]byte{}}, rand.New(rand.NewPCG(1, 2))
 	crashes := map[string]func() bool{
@@ -231,13 +251,23 @@ func TestACrashAtEachWriteAndSyncLosesNothing(t *testing.T) {
 		"a power cut that keeps very much": func() bool { return random.IntN(1024) != 0 },
 	}
 	acknowledged, stops := 0, 0
+	synced := map[string]bool{}   // in this step
+	tried := map[[2]uint64]bool{} // most crashes leave the same files as another one in the same step
 	trace(t, filepath.Join(dir, "raft.db"), func(pid, call, argument int) {
 		file, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", pid, argument))
 		switch call {
 		case unix.SYS_GETPPID:
+			// A start cannot know whether its predecessor was killed before a sync. A power cut must not undo what it has read.
+			for name := range d.names {
+				if script[acknowledged].reopens() && !synced[name] {
+					t.Errorf("step %d has opened the store without syncing %s", acknowledged, name)
+				}
+			}
+			clear(synced)
 			acknowledged++
 		case unix.SYS_FSYNC, unix.SYS_FDATASYNC:
 			d.sync(t, dir, file)
+			synced[filepath.Base(file)] = true
 		case unix.SYS_WRITE, unix.SYS_PWRITE64, unix.SYS_FTRUNCATE:
 			if !strings.HasPrefix(file, dir) {
 				return
@@ -247,13 +277,20 @@ func TestACrashAtEachWriteAndSyncLosesNothing(t *testing.T) {
 			return
 		}
 		stops++
+		written := filesIn(t, dir)
 		for _, crash := range slices.Sorted(maps.Keys(crashes)) {
-			if err := recovers(t, scratch, d.cut(t, dir, crashes[crash]), acknowledged); err != nil {
+			left := d.cut(t, dir, written, crashes[crash])
+			key := [2]uint64{uint64(acknowledged), left.sum()}
+			if tried[key] {
+				continue
+			}
+			tried[key] = true
+			if err := recovers(t, scratch, left, acknowledged); err != nil {
 				t.Fatalf("%s after %d steps, at the system call %d on %s: %v", crash, acknowledged, call, file, err)
 			}
 		}
 	})
-	if t.Logf("%d stops", stops); acknowledged != len(script) || stops < 4*len(script) {
+	if t.Logf("%d stops, %d different crashes", stops, len(tried)); acknowledged != len(script) || stops < 4*len(script) {
 		t.Errorf("the tracer saw %d steps and %d stops", acknowledged, stops)
 	}
 }
@@ -283,4 +320,25 @@ func recovers(t *testing.T, dir string, left files, acknowledged int) error {
 		must(t, s.Close())
 	}
 	return nil
+}
+
+// After a failed sync, Linux goes on returning what it could not write. So a start must not believe its cache.
+func TestAStartReadsTheJournalFromTheDisk(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	fromDisk := func(read func()) int64 {
+		var before, after unix.Rusage
+		must(t, unix.Getrusage(unix.RUSAGE_THREAD, &before))
+		read()
+		must(t, unix.Getrusage(unix.RUSAGE_THREAD, &after))
+		return int64(after.Inblock-before.Inblock) * 512 //nolint:unconvert // it has 32 bits on some systems
+	}
+	s, path := journaled(t, StoreOptions{})
+	must(t, errors.Join(unix.Fadvise(int(s.checked.journal.file.Fd()), 0, 0, unix.FADV_DONTNEED), s.Close()))
+	if fromDisk(func() { bytesOf(t, path+journalSuffix) }) < journalSize {
+		t.Skip("this file system does not count reads from a disk")
+	}
+	if n := fromDisk(func() { open(t, path, StoreOptions{}) }); n < journalSize/2 {
+		t.Errorf("only %d bytes came from the disk", n)
+	}
 }

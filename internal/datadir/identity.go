@@ -100,7 +100,8 @@ func (i identity) check() error {
 }
 
 // RaiseFormat records the cluster's format, so that older versions refuse the directory before they open anything in
-// it. From format 3 on, it then gives the open store a journal. It never lowers the format, and can be called concurrently with NoteKeyring.
+// it. From format 3 on, it then gives the open store a journal. It never lowers the format, and can be called
+// concurrently with NoteKeyring.
 func (d *Dir) RaiseFormat(format int) error {
 	d.idMu.Lock()
 	defer d.idMu.Unlock()

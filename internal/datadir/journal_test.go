@@ -147,6 +147,28 @@ func TestFilesOfDifferentAgesAreRefused(t *testing.T) {
 	}
 }
 
+func TestAStoreFromBeforeItsJournalIsRefused(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "raft.db")
+	s := open(t, path, StoreOptions{})
+	older := bytesOf(t, path)
+	must(t, errors.Join(s.startJournal(), s.StoreLog(padded(1, 1)), s.Close()))
+	must(t, os.WriteFile(path, older, 0o600))
+	wantDamaged(t, path, "older copy")
+}
+
+func TestAJournalThatOthersCouldChangeIsRefused(t *testing.T) {
+	s, path := journaled(t, StoreOptions{})
+	must(t, errors.Join(s.Close(), os.Chmod(path+journalSuffix, 0o602)))
+	if _, err := OpenStore(path, StoreOptions{}); !errors.Is(err, ErrPermissions) {
+		t.Errorf("with the mode 0602: %v", err)
+	}
+	must(t, errors.Join(os.Chmod(path+journalSuffix, 0o600), os.Rename(path+journalSuffix, path+".away")))
+	must(t, os.Symlink(path+".away", path+journalSuffix))
+	if _, err := OpenStore(path, StoreOptions{}); !errors.Is(err, ErrDamaged) {
+		t.Errorf("behind a link: %v", err)
+	}
+}
+
 // Two torn records in one place must not make a whole one.
 func TestATornRecordIsNotWrittenOver(t *testing.T) {
 	s, path := journaled(t, StoreOptions{})

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"slices"
@@ -61,7 +62,9 @@ func (c *checked) store(batch []*raft.Log, log spans) error {
 // replay reads the journal, and adds its entries to the log. It leaves them there, so it needs no free space.
 func (c *checked) replay(at checkpoint) error {
 	path, flag := c.path+journalSuffix, os.O_RDWR
-	if c.readOnly {
+	if at.id == 0 {
+		return checkUnused(path)
+	} else if c.readOnly {
 		flag = os.O_RDONLY
 	}
 	file, err := openOwn(path, flag)
@@ -71,6 +74,14 @@ func (c *checked) replay(at checkpoint) error {
 		return err
 	}
 	c.journal = &journal{checkpoint: at, file: file}
+	if !c.readOnly {
+		// After a kill, the kernel may have a record that is not on the disk yet. After a failed sync, it may have one
+		// that it will never write. The member must rely on neither.
+		if err := syncData(file); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		dropCache(file)
+	}
 	records, err := c.journal.read()
 	var all pending
 	for log := *c.log.Load(); err == nil && len(records) > 0; {
@@ -84,11 +95,26 @@ func (c *checked) replay(at checkpoint) error {
 		return damaged(path, "the file", err)
 	}
 	c.pending.Store(&all)
-	if c.readOnly {
+	return nil
+}
+
+// checkUnused checks a journal that bbolt's tail does not name. A crash can leave one, but never with a record.
+func checkUnused(path string) error {
+	file, err := openOwn(path, os.O_RDONLY)
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	} else if err != nil {
+		return err
 	}
-	// A killed process can have left writes that are not durable yet. From now on, the member relies on them.
-	return errors.Join(c.file.Sync(), file.Sync())
+	defer file.Close()
+	var generation uint64
+	if err = binary.Read(file, binary.BigEndian, &generation); err == nil && generation != 0 {
+		err = errors.New("it has been used, but not by this store, which must be an older copy")
+	}
+	if err != nil {
+		return damaged(path, "the log", err)
+	}
+	return nil
 }
 
 // cutEntry checks the first entry of records, and returns it wrapped.

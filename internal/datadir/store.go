@@ -35,10 +35,9 @@ type StoreOptions struct {
 }
 
 // Store is a raft.LogStore and a raft.StableStore in one bbolt file, with a journal in front of it (see journal.go).
-// It is safe for concurrent use. It returns either what was
-// stored or an error. raft-boltdb alone would return a flipped bit as another entry, a missing page as a shorter log, and a
-// missing vote as no vote, and a damaged tree would end the process. A member that acts on such data can undo what the majority
-// has acknowledged. So:
+// It is safe for concurrent use. It returns either what was stored or an error. raft-boltdb alone would return a flipped
+// bit as another entry, a missing page as a shorter log, and a missing vote as no vote, and a damaged tree would end the
+// process. A member that acts on such data can undo what the majority has acknowledged. So:
 //
 //   - Each entry is stored with its index and a checksum (CRC-64, which detects damage but not forgery).
 //   - A separate record, the tail, has the last index. It is written together with the entries, so that a log that has lost its
@@ -137,11 +136,10 @@ func (c *checked) load() error {
 	c.log.Store(&log)
 	c.stable.Store(&found.stable)
 	c.pending.Store(new(pending))
-	if at := found.checkpoint(); at.id != 0 {
-		if err := c.replay(at); err != nil {
-			return err
-		}
+	if err := c.replay(found.checkpoint()); err != nil {
+		return err
 	}
+	// raft-boltdb begins with a transaction, which also syncs what a killed process has left in the file.
 	if err := c.connect(); err != nil || behind == 0 || c.readOnly {
 		return err
 	}

@@ -14,3 +14,6 @@ func syncData(f *os.File) error {
 		}
 	}
 }
+
+// dropCache makes the next reads of a synced file come from the disk, where the file system allows that.
+func dropCache(f *os.File) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }

@@ -5,3 +5,5 @@ package datadir
 import "os"
 
 func syncData(f *os.File) error { return f.Sync() }
+
+func dropCache(*os.File) {}
