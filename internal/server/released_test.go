@@ -48,6 +48,9 @@ func TestDataDirectoriesOfReleasedFormatsOpenWhole(t *testing.T) {
 			if err := errors.Join(err, invalid); err != nil {
 				t.Fatal(err)
 			}
+			if format >= 3 && (strings.Contains(read("data/raft.db"), "bob-bound") || !strings.Contains(read("data/raft.db.journal"), "bob-bound")) {
+				t.Error("the last sessions must be only in the journal")
+			}
 			const auditFile = "data/audit/00000000000000000001.jsonl"
 			records, age := read(auditFile), time.Since(time.Unix(written, 0).Add(time.Minute))
 			cfg := testServer(filepath.Join(dir, "data"), keyring, t.Output())
