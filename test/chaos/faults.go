@@ -172,10 +172,10 @@ func waited(ctx context.Context, t target, _ string) (string, error) {
 			count += value
 		}
 	}
-	if sum < count/10 || count == 0 {
+	if sum < count/25 || count == 0 { // most writes are one page of the journal, which takes 80 ms on the slow disk
 		return "", err
 	}
-	return fmt.Sprintf("its %.0f writes took %.1f s each", count, sum/count), err
+	return fmt.Sprintf("its %.0f writes took %.2f s each", count, sum/count), err
 }
 
 // disconnected removes the node from all its networks. The node has new addresses afterwards.
