@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,6 +22,9 @@ import (
 	"github.com/keyquorum/keyquorum/test/e2e"
 	"github.com/keyquorum/keyquorum/test/internal/released"
 )
+
+// callers is the number of ways in which logInAndOut uses the cluster.
+const callers = 6
 
 // rollout is a cluster whose nodes change their build while callers of both builds use it.
 type rollout struct {
@@ -49,6 +54,7 @@ func TestRollingUpgrade(t *testing.T) {
 			r.roll("forward again", r.current, returning...)
 			r.upgrade()
 			r.load.Stop()
+			r.killAllNodes()
 			r.oldCallersLogOut()
 			r.goBackAfterTheUpgrade(r.Nodes[2])
 			for _, n := range r.Nodes {
@@ -71,7 +77,7 @@ func startRollout(t *testing.T, from released.Checkout) *rollout {
 	r.Found()
 	r.old = startGeneration(t, r.Cluster, from.Version, from.Dir, from.Binary)
 	r.current = startGeneration(t, r.Cluster, from.Version, testkit.Root(), testkit.Binary(t))
-	r.load = e2e.StartLoad(t, 6, r.logInAndOut)
+	r.load = e2e.StartLoad(t, callers, r.logInAndOut)
 	r.addSessions("founded")
 	return r
 }
@@ -110,6 +116,11 @@ func (r *rollout) upgrade() {
 	if status := r.must(r.current, "status"); strings.Contains(status, "keyquorum upgrade") != r.changesFormat() {
 		r.t.Errorf("status must advise the upgrade exactly if there is a newer format:\n%s", status)
 	}
+	for _, n := range r.Nodes {
+		if hasJournal(n) && r.from.Format < 3 {
+			r.t.Errorf("%s has a journal before the upgrade", n.Name)
+		}
+	}
 	r.load.Phase("upgrade")
 	for _, killedAfter := range []time.Duration{10, 20, 40, 80} {
 		ctx, cancel := context.WithTimeout(r.t.Context(), killedAfter*time.Millisecond)
@@ -117,12 +128,54 @@ func (r *rollout) upgrade() {
 		cancel()
 	}
 	r.must(r.current, "upgrade")
+	for _, n := range r.Nodes {
+		testkit.Await(r.t, "the journal of "+n.Name, func() bool { return hasJournal(n) })
+	}
 	r.newFeaturesWork()
 	r.roll("upgraded", r.current, r.Leader())
 	if status := r.must(r.current, "status"); strings.Contains(status, "keyquorum upgrade") {
 		r.t.Errorf("status still advises the upgrade:\n%s", status)
 	}
 	r.must(r.old, "status")
+}
+
+func hasJournal(n *e2e.Node) bool {
+	_, err := os.Stat(filepath.Join(n.Dir, "raft.db.journal"))
+	return err == nil
+}
+
+// killAllNodes kills the nodes while they write, so the last logins and logouts are only in their journals. The services
+// and gateways of both builds must then go on without a restart.
+func (r *rollout) killAllNodes() {
+	r.addSessions("before the kill")
+	ctx, stop := context.WithCancel(r.t.Context())
+	defer stop()
+	api := r.Client()
+	var written atomic.Int64
+	var writers sync.WaitGroup
+	for writer := range 4 {
+		writers.Go(func() {
+			for i := 0; r.ledger.Issue(ctx, api, fmt.Sprint("killed-", writer, "-", i), time.Hour) == nil; i++ {
+				written.Add(1)
+			}
+		})
+	}
+	testkit.Await(r.t, "writes", func() bool { return written.Load() >= 50 })
+	for _, n := range r.Nodes {
+		n.Kill()
+	}
+	stop()
+	writers.Wait()
+	for _, n := range r.Nodes {
+		n.Start()
+	}
+	for _, n := range r.Nodes {
+		n.AwaitReady()
+	}
+	for caller := range callers {
+		testkit.Await(r.t, "the callers to find the cluster again", func() bool { return r.logInAndOut(r.t.Context(), caller, 0) == nil })
+	}
+	r.checkSessions(r.Nodes...)
 }
 
 // goBackAfterTheUpgrade starts a node with the old build. If the format has changed, that is refused and harms nothing.

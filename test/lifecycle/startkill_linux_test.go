@@ -16,7 +16,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
-// Every durable step ends with a sync: one before a file gets its name, one after, and two for each write to the log.
+// Every durable step ends with a sync: one before a file gets its name, one after, and one or two for each write to the log.
 // The test runs alone, as its traced processes would starve the clusters of other tests.
 func TestStartRecoversFromAKillAtEverySync(t *testing.T) {
 	testkit.Full(t)
