@@ -101,6 +101,10 @@ func TestStatusReportsWhatWouldStopTheNextStart(t *testing.T) {
 	single := process.Command(testkit.Binary(t), "settings", "wanted-voters=1")
 	single.Env = c.Environ()
 	succeed(t, single.Run())
+	testkit.Await(t, "the journal", func() bool {
+		_, err := os.Stat(filepath.Join(n.Dir, "raft.db.journal"))
+		return err == nil
+	})
 	set := func(text string) func() func() { return func() func() { return overwrite(t, settings, []byte(text)) } }
 	away := func(path ...string) func() func() {
 		return func() func() { return moveAway(t, filepath.Join(path...)) }
@@ -126,6 +130,7 @@ func TestStatusReportsWhatWouldStopTheNextStart(t *testing.T) {
 		{"settings-unusable", "192.0.2.1:7403", set("probe-listen: 192.0.2.1:7403")},
 		{"data-unusable", "node.json is missing", away(n.Dir, "node.json")},
 		{"data-unusable", "raft.db is missing", away(n.Dir, "raft.db")},
+		{"data-unusable", "raft.db.journal is missing", away(n.Dir, "raft.db.journal")},
 		{"data-unusable", "lets other users write", open(n.Dir, 0o700)},
 		{"data-unusable", "lets other users write", open(filepath.Join(n.Dir, "raft.db"), 0o600)},
 	} {
