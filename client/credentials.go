@@ -29,7 +29,7 @@ type credentials []credential
 func credentialsOf(r *http.Request, cookieName string) (credentials, error) {
 	var all credentials
 	var unknown credential
-	bearers, err := bearerTokens(r.Header.Values("Authorization"))
+	bearers, err := bearerTokens(r.Header["Authorization"])
 	for _, token := range bearers {
 		if hasTokenHeader(token) {
 			all = all.with(credential{token: token, inHeader: true})
@@ -37,11 +37,11 @@ func credentialsOf(r *http.Request, cookieName string) (credentials, error) {
 			unknown = credential{token: token, inHeader: true}
 		}
 	}
-	for _, cookie := range r.CookiesNamed(cookieName) {
-		if hasTokenHeader(cookie.Value) {
-			all = all.with(credential{token: cookie.Value, inCookie: true})
-		} else if unknown.token == "" && wellFormed(cookie.Value) {
-			unknown = credential{token: cookie.Value, inCookie: true}
+	for _, token := range appendCookies(make([]string, 0, 2), r, cookieName) {
+		if hasTokenHeader(token) {
+			all = all.with(credential{token: token, inCookie: true})
+		} else if unknown.token == "" && wellFormed(token) {
+			unknown = credential{token: token, inCookie: true}
 		}
 	}
 	switch {
@@ -92,7 +92,7 @@ func bearerTokens(headers []string) (tokens []string, err error) {
 			case !strings.EqualFold(scheme, "Bearer"):
 				err = errMalformed
 			case isPlaceholder(token):
-			case consistsOf(strings.TrimRight(token, "="), "-._~+/"):
+			case wellFormed(token), consistsOf(strings.TrimRight(token, "="), "-._~+/"): // the first is only faster
 				tokens = append(tokens, token)
 			default:
 				err = errMalformed

@@ -103,6 +103,9 @@ func (c *Client) guard(next http.Handler, isGuest func(error) bool) http.Handler
 
 // admit returns the user of a request, the verdicts on its access tokens, and the exchange of its cookies, if any.
 func (c *Client) admit(r *http.Request) (v *Verified, all credentials, e *exchange, err error) {
+	if v = c.cachedUser(r); v != nil {
+		return v, nil, nil, nil
+	}
 	v, all, err = c.authenticate(r)
 	if err == nil && c.memory.grace != nil {
 		switch next, e, failure := c.refreshEarly(r, v, all); {
@@ -120,6 +123,19 @@ func (c *Client) admit(r *http.Request) (v *Verified, all credentials, e *exchan
 		}
 	}
 	return v, all, e, err
+}
+
+// cachedUser is a short cut for the usual request, whose only token is a cached one in a cookie. It returns nil for others.
+func (c *Client) cachedUser(r *http.Request) *Verified {
+	if c.memory.grace != nil || c.cfg.Legacy != nil || r.Header["Authorization"] != nil {
+		return nil
+	}
+	if tokens := appendCookies(make([]string, 0, 2), r, c.cfg.CookieName); len(tokens) == 1 {
+		if v := new(Verified); c.memory.lookup(tokens[0], c.audience, v) {
+			return v
+		}
+	}
+	return nil
 }
 
 func isPreflight(r *http.Request) bool {

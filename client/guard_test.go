@@ -17,6 +17,7 @@ import (
 
 	"github.com/keyquorum/keyquorum/client"
 	"github.com/keyquorum/keyquorum/client/clienttest"
+	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
 // token issues a token for the user.
@@ -198,5 +199,20 @@ func TestAServiceCanWriteItsOwnRefusals(t *testing.T) {
 	kq.Require(whoami).ServeHTTP(w, r)
 	if w.Code != 401 || w.Body.String() != "/cart: log in again: true" || w.Header().Get("WWW-Authenticate") != `Bearer error="invalid_token"` {
 		t.Errorf("%d %q %v", w.Code, w.Body, w.Header())
+	}
+}
+
+func TestACachedCookieHidesNoOtherToken(t *testing.T) {
+	kq := clienttest.New(t).Client(client.Config{})
+	ada, bob := token(t, kq, "ada"), token(t, kq, "bob")
+	testkit.Await(t, "the cache", func() bool { return ignore(kq.Verify(t.Context(), ada)) == nil && kq.Stats().Hits > 0 })
+	const cookie = client.DefaultCookieName + "="
+	for name, value := range map[string]string{"Authorization": "Bearer " + bob, "Cookie": cookie + bob} {
+		r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
+		r.Header.Set("Cookie", cookie+ada)
+		r.Header.Add(name, value)
+		if kq.Require(http.NotFoundHandler()).ServeHTTP(w, r); w.Code != http.StatusBadRequest {
+			t.Errorf("with another user's token in %s, the status is %d", name, w.Code)
+		}
 	}
 }
