@@ -17,8 +17,9 @@ const refusedMessage = "a request was refused"
 // serveAuth tells a proxy whether it can pass a request on. page is the path after /auth.
 func (g *Gateway) serveAuth(w http.ResponseWriter, r *http.Request, page string) {
 	set := g.rules.Load()
-	for _, name := range set.Headers { // where one is missing, some proxies pass on what the client sent
-		w.Header().Set(name, "")
+	header, empty := w.Header(), make([]string, len(set.Headers))
+	for i, name := range set.Headers { // where one is missing, some proxies pass on what the client sent
+		header[name] = empty[i : i+1 : i+1]
 	}
 	g.allowOrigin(w, r)
 	if name := suppliedCookieHeader(r.Header); name != "" {
@@ -85,8 +86,8 @@ func (g *Gateway) decide(set *rules.Set, r *http.Request, page string) (d rules.
 
 // admit responds for a guest or a user whom kq has verified.
 func (g *Gateway) admit(w http.ResponseWriter, r *http.Request, kq *client.Client, set *rules.Set, d *rules.Decision) {
-	v := client.FromContext(r.Context())
-	identity, err := identify(v, d)
+	v, identity := client.FromContext(r.Context()), http.Header{}
+	err := identify(identity, v, d)
 	if denial, ok := errors.AsType[*rules.Denial](err); ok {
 		g.log.warn(denial.Error(), refusedMessage, "status", http.StatusForbidden, "user", v.User,
 			"rule", denial.Rule.Name, "path", denial.Rule.Path, "claim", denial.Claim, "error", denial.Reason)

@@ -50,8 +50,8 @@ func (w *authWriter) WriteHeader(status int) {
 // where scripts could read these. So a refusal has the access cookie in Set-Cookie, and loses the new refresh token.
 func (w *authWriter) arrangeCookies(admitted bool) {
 	header := w.Header()
-	lines := header.Values("Set-Cookie")
-	header.Del("Set-Cookie")
+	lines := header["Set-Cookie"]
+	delete(header, "Set-Cookie")
 	for _, line := range lines {
 		switch cookie, err := http.ParseSetCookie(line); {
 		case err != nil || cookie.Value == "": // a deletion in the application's response would undo a login

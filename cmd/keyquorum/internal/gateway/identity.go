@@ -12,27 +12,28 @@ import (
 	"github.com/keyquorum/keyquorum/cmd/keyquorum/internal/gateway/rules"
 )
 
-// identify returns the headers that describe a user. A *rules.Denial means that the user does not satisfy a rule.
-func identify(v *client.Verified, d *rules.Decision) (http.Header, error) {
+// identify adds the headers that describe a user. A *rules.Denial means that the user does not satisfy a rule.
+func identify(identity http.Header, v *client.Verified, d *rules.Decision) error {
 	if v == nil {
-		return http.Header{}, nil
+		return nil
 	}
-	identity := http.Header{rules.UserHeader: {encoded(v.User)}, rules.SessionHeader: {encoded(v.Session)}}
+	names := []string{encodedText(v.User), encodedText(v.Session)}
+	identity[rules.UserHeader], identity[rules.SessionHeader] = names[:1:1], names[1:]
 	if v.InGrace {
 		identity.Set(rules.GraceHeader, "true")
 	}
 	if !d.NeedsClaims() {
-		return identity, nil
+		return nil
 	}
 	var claims map[string]any
 	if err := v.AllClaims(&claims); err != nil {
-		return nil, err
+		return err
 	}
 	values, err := d.Check(claims)
 	for name, value := range values {
 		identity.Set(name, encoded(value))
 	}
-	return identity, err
+	return err
 }
 
 // forged returns the identity header that a request has with a wrong value, under any spelling; empty if it has none.
@@ -88,9 +89,17 @@ func encoded(claim any) string {
 		asJSON, _ := json.Marshal(claim) // it was decoded from JSON
 		text = string(asJSON)
 	}
+	return encodedText(text)
+}
+
+func encodedText(text string) string {
+	isSpecial := func(c byte) bool { return c <= ' ' || c > '~' || c == '%' }
+	if !slices.ContainsFunc([]byte(text), isSpecial) {
+		return text
+	}
 	var b strings.Builder
 	for _, c := range []byte(text) {
-		if c <= ' ' || c > '~' || c == '%' {
+		if isSpecial(c) {
 			fmt.Fprintf(&b, "%%%02X", c)
 		} else {
 			b.WriteByte(c)

@@ -29,6 +29,8 @@ type metrics struct {
 	cookieRefreshes   prometheus.Counter
 	watchEnds         *prometheus.CounterVec
 	authentications   *prometheus.CounterVec
+	// admitted is the usual one of requests, which saves looking it up.
+	admitted prometheus.Counter
 }
 
 func newMetrics(kq *client.Client, watches *watches, own *certs.Source) *metrics {
@@ -74,7 +76,8 @@ func newMetrics(kq *client.Client, watches *watches, own *certs.Source) *metrics
 	for _, result := range []string{resultUser, resultGuest, resultRedirect, resultUnavailable} {
 		m.authentications.WithLabelValues(result)
 	}
-	for _, status := range []string{"200", "401", "403", "503"} {
+	m.admitted = m.requests.WithLabelValues("/auth", "200")
+	for _, status := range []string{"401", "403", "503"} {
 		m.requests.WithLabelValues("/auth", status) // present from the start
 	}
 	return m
@@ -117,6 +120,10 @@ func expiring(own *certs.Source) float64 {
 }
 
 func (m *metrics) count(endpoint string, status int) {
+	if endpoint == "/auth" && status == http.StatusOK {
+		m.admitted.Inc()
+		return
+	}
 	m.requests.WithLabelValues(endpoint, strconv.Itoa(status)).Inc()
 }
 
