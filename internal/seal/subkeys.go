@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/tink-crypto/tink-go/v2/aead"
+	"github.com/tink-crypto/tink-go/v2/aead/aesgcm"
 	"github.com/tink-crypto/tink-go/v2/keyderivation"
 	"github.com/tink-crypto/tink-go/v2/keyset"
 	"github.com/tink-crypto/tink-go/v2/prf"
@@ -86,9 +87,10 @@ func (s *subkeys) derive(number int) (tink.AEAD, error) {
 	if err != nil {
 		return nil, errors.New("its keyset derives no keys")
 	}
-	k, err := aead.New(handle)
-	if err != nil {
-		return nil, errors.New("its keyset derives keys that cannot encrypt")
+	if entry, err := handle.Primary(); err == nil {
+		if key, ok := entry.Key().(*aesgcm.Key); ok {
+			return aesgcm.NewAEAD(key) // aead.New would add a search for the only key to each call
+		}
 	}
-	return k, nil
+	return nil, errors.New("its keyset derives keys that cannot encrypt")
 }

@@ -2,6 +2,7 @@ package token
 
 import (
 	"encoding/base64"
+	"slices"
 	"strings"
 )
 
@@ -19,7 +20,8 @@ func decode(dst []byte, s string) bool {
 }
 
 func decodeString(s string) (string, bool) {
-	b := make([]byte, base64url.DecodedLen(len(s)))
+	n := base64url.DecodedLen(len(s))
+	b := slices.Grow(make([]byte, 0, 512), n)[:n] // usually on the stack
 	ok := decode(b, s)
 	return string(b), ok
 }

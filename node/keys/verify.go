@@ -279,10 +279,15 @@ func answer(q query, verified token.Verified, reason token.Reason) *v1.VerifyRes
 	if reason != token.None {
 		return &v1.VerifyResponse{Reason: v1.VerifyResponse_Reason(reason)}
 	}
-	res := &v1.VerifyResponse{
-		Valid: true, User: &verified.Subject, Session: &verified.Session, KeyId: &verified.KeyID,
-		IssuedAt: timestamppb.New(verified.IssuedAt), ExpiresAt: timestamppb.New(verified.ExpiresAt),
-	}
+	parts := &struct { // one allocation for all
+		res                  v1.VerifyResponse
+		user, session, keyID string
+		issued, expires      timestamppb.Timestamp
+	}{user: verified.Subject, session: verified.Session, keyID: verified.KeyID}
+	parts.issued.Seconds, parts.expires.Seconds = verified.IssuedAt.Unix(), verified.ExpiresAt.Unix()
+	res := &parts.res
+	res.Valid, res.User, res.Session, res.KeyId = true, &parts.user, &parts.session, &parts.keyID
+	res.IssuedAt, res.ExpiresAt = &parts.issued, &parts.expires
 	if !q.omitClaims {
 		res.Claims = verified.OwnClaims()
 	}
