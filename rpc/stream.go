@@ -29,6 +29,8 @@ const (
 	maxStreamID = 43
 	// maxInline is the largest verification, in bytes, that the reader of a stream serves itself.
 	maxInline = 2 << 10
+	// workerIdleTimeout is how long a goroutine that has served a call waits for another.
+	workerIdleTimeout = time.Second
 )
 
 // streamService implements CallService. A call passes the same edge and guard as a request.
@@ -47,6 +49,8 @@ type stream struct {
 	out     *replier
 	// running counts the goroutines of the reader and of the calls.
 	running sync.WaitGroup
+	// jobs passes a call to an idle worker. The last reader closes it.
+	jobs chan *streamedCall
 
 	mu      sync.Mutex
 	err     error
@@ -60,7 +64,7 @@ func (svc *streamService) Stream(
 ) error {
 	c := callOf(ctx)
 	s := &stream{streamService: svc, opening: c, in: conn, cancels: make(map[uint64]context.CancelFunc)}
-	s.out = newReplier(conn, c.control)
+	s.out, s.jobs = newReplier(conn, c.control), make(chan *streamedCall)
 	s.keepOpen()
 	s.out.send(reply{})
 	defer whenShuttingDown(ctx, s.close)()
@@ -88,6 +92,7 @@ func (s *stream) read(ctx context.Context) {
 			err = decodeFault(msg)
 		}
 		if err != nil {
+			close(s.jobs)
 			s.endReading(err)
 			return
 		}
@@ -138,10 +143,29 @@ func (s *stream) dispatch(ctx context.Context, msg *v1.StreamRequest) (reading b
 			}
 			s.serve(job)
 		default:
-			s.running.Go(func() { growStack(); s.serve(job) })
+			select {
+			case s.jobs <- job:
+			default:
+				s.running.Go(func() { s.work(job) })
+			}
 		}
 	}
 	return reading
+}
+
+// work serves a call, and then others while they keep coming. A new goroutine for each would have to grow its stack.
+func (s *stream) work(job *streamedCall) {
+	idle := time.NewTimer(workerIdleTimeout)
+	defer idle.Stop()
+	for job != nil {
+		s.serve(job)
+		idle.Reset(workerIdleTimeout)
+		select {
+		case job = <-s.jobs:
+		case <-idle.C:
+			return
+		}
+	}
 }
 
 func (s *stream) cancel(ids []uint64) {
@@ -286,14 +310,3 @@ func WillWait(ctx context.Context) {
 		c.willWait()
 	}
 }
-
-// growStack gives a new goroutine the stack that a call needs in one step, while there is nothing to copy.
-//
-//go:noinline
-func growStack() {
-	var frame [6 << 10]byte
-	use(frame[:])
-}
-
-//go:noinline
-func use([]byte) {}

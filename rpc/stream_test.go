@@ -217,3 +217,20 @@ func TestAStreamWithoutCallsEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestIdleWorkersDoNotDelayTheEndOfAStream(t *testing.T) {
+	withStream(t, rpc.Limits{}, func(t *testing.T, _ *server, c *callStream, _ *atomic.Pointer[rpc.Bearer]) {
+		for _, pause := range []time.Duration{0, 0, time.Minute} { // a new worker, an idle one, and one that has ended
+			time.Sleep(pause)
+			synctest.Wait()
+			c.expect("a write", c.start(issue, issueAda, 0), 0)
+		}
+		begun := time.Now()
+		if err := c.CloseRequest(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Receive(); !errors.Is(err, io.EOF) || time.Since(begun) != 0 {
+			t.Errorf("the stream ended after %v with %v", time.Since(begun), err)
+		}
+	})
+}
