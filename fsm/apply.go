@@ -11,14 +11,15 @@ func (d *draft) entry(position uint64, e Entry) []Result {
 		d.now = max(d.now, e.Time.UnixMilli())
 	}
 	results := make([]Result, len(e.Commands))
-	if d.trail.keep && d.settings.AuditIssued && len(e.Commands) > 1 {
-		d.trail.entries = slices.Grow(d.trail.entries, len(e.Commands))
-	}
-	ticks := false
+	ticks, recorded := false, len(d.trail.entries)
 	for i := range e.Commands {
 		d.command(&e.Commands[i], &results[i])
 		if _, tick := e.Commands[i].Op.(Tick); tick {
 			ticks = true
+		}
+		if i == 0 { // the others probably have as many audit records; a login has 3
+			each := min(len(d.trail.entries)-recorded, 3)
+			d.trail.entries = slices.Grow(d.trail.entries, each*(len(e.Commands)-1))
 		}
 	}
 	if ticks {

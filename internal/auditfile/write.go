@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"github.com/keyquorum/keyquorum/internal/audit"
 	"github.com/keyquorum/keyquorum/internal/plainfile"
@@ -14,6 +15,9 @@ import (
 
 // usualLine is a little more than the length of most lines.
 const usualLine = 384
+
+// buffers has room for the lines of one Append, which can take megabytes.
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Append stores entries that follow the head before them without a gap. It skips those that are stored already. If others are
 // missing before them, it starts a new file. If it fails, none of them is stored, and the caller can try again.
@@ -37,7 +41,10 @@ func (s *Store) Append(before audit.Head, entries []audit.Entry) error {
 		return s.start(before, entries)
 	}
 	g := &s.segments[len(s.segments)-1]
-	text, err := lines(make([]byte, 0, len(entries)*usualLine), entries)
+	buffer := buffers.Get().(*[]byte) //nolint:forcetypeassert // it has no other values
+	defer buffers.Put(buffer)
+	*buffer = slices.Grow((*buffer)[:0], len(entries)*usualLine)
+	text, err := lines(*buffer, entries)
 	if err == nil {
 		err = s.write(g.path, g.size, text)
 	}

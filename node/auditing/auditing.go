@@ -145,7 +145,11 @@ func (t *Trail) Append(before audit.Head, entries []audit.Entry) {
 		return
 	}
 	if n := len(t.queue); n > 0 && t.queue[n-1].last() == before {
-		t.queue[n-1].entries = append(t.queue[n-1].entries, entries...)
+		queued := t.queue[n-1].entries
+		if cap(queued)-len(queued) < len(entries) { // append adds only a quarter, and would copy each entry four times
+			queued = slices.Grow(queued, len(queued)+len(entries))
+		}
+		t.queue[n-1].entries = append(queued, entries...)
 	} else {
 		t.queue = append(t.queue, chunk{before, slices.Clip(entries)})
 	}
