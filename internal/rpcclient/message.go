@@ -20,6 +20,10 @@ func isEmpty(answer proto.Message) bool {
 	switch answer := answer.(type) {
 	case *v1.VerifyResponse:
 		return !answer.GetValid() && answer.GetReason() == v1.VerifyResponse_NONE
+	case interface{ GetToken() string }: // reflection is slow
+		if answer.GetToken() != "" {
+			return false
+		}
 	case *v1.VerifyBatchResponse:
 		return false // VerifyBatch compares it with the request
 	}
