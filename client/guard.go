@@ -103,8 +103,8 @@ func (c *Client) guard(next http.Handler, isGuest func(error) bool) http.Handler
 
 // admit returns the user of a request, the verdicts on its access tokens, and the exchange of its cookies, if any.
 func (c *Client) admit(r *http.Request) (v *Verified, all credentials, e *exchange, err error) {
-	if v = c.cachedUser(r); v != nil {
-		return v, nil, nil, nil
+	if cached := c.cachedUser(r); cached != nil {
+		return cached, nil, nil, nil
 	}
 	v, all, err = c.authenticate(r)
 	if err == nil && c.memory.grace != nil {

@@ -96,8 +96,10 @@ func (c *directSocket) Read(b []byte) (int, error) {
 func (c *directSocket) Write(b []byte) (written int, err error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	for n := 0; written < len(b) && err == nil; written += n {
+	for written < len(b) && err == nil {
+		var n int
 		n, err = c.transfer(&c.out, b[written:])
+		written += n
 	}
 	return written, err
 }
