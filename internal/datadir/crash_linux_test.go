@@ -59,8 +59,8 @@ var script = []step{
 	{store: entries(30, 30, 5)},
 }
 
-func init() {
-	if path := os.Getenv("DATADIR_TEST_TRACED"); path != "" { // in init, all calls are made by the traced thread
+func init() { //nolint:gochecknoinits // only here are all calls made by the traced thread
+	if path := os.Getenv("DATADIR_TEST_TRACED"); path != "" {
 		if err := takeSteps(path); err != nil {
 			fmt.Println(err)
 			os.Exit(1)
