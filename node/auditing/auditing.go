@@ -145,11 +145,11 @@ func (t *Trail) Append(before audit.Head, entries []audit.Entry) {
 		return
 	}
 	if n := len(t.queue); n > 0 && t.queue[n-1].last() == before {
-		queued := t.queue[n-1].entries
-		if cap(queued)-len(queued) < len(entries) { // append adds only a quarter, and would copy each entry four times
-			queued = slices.Grow(queued, len(queued)+len(entries))
+		c := &t.queue[n-1]
+		if need := len(c.entries) + len(entries); need > cap(c.entries) { // append would grow it by only a quarter
+			c.entries = slices.Grow(c.entries, need)
 		}
-		t.queue[n-1].entries = append(queued, entries...)
+		c.entries = append(c.entries, entries...)
 	} else {
 		t.queue = append(t.queue, chunk{before, slices.Clip(entries)})
 	}
