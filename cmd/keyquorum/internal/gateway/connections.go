@@ -54,7 +54,7 @@ func (all *connections) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	all.backlog.enter()
-	return &connection{Conn: all.set.Add(direct(c)), all: all}, nil
+	return &connection{Conn: all.set.Add(c), all: all}, nil
 }
 
 // admit serves requests on at most seven eighths of the connections. The rest is for telling callers to come back,
