@@ -23,6 +23,10 @@ const (
 		"minute for a lease: look for one that hangs, crashes or exits without Close"
 )
 
+// selectiveFormat is the first format in which a response leaves out keys that the holder cannot have. Before it, the
+// holder could move to an older node, whose Keep relies on the holder having heard of all keys.
+const selectiveFormat = 3
+
 // Follow implements keyquorumv1connect.LeaseServiceHandler.
 func (b *Book) Follow(ctx context.Context, req *v1.FollowRequest) (*v1.FollowResponse, error) {
 	if err := b.cfg.Reading(); err != nil {
@@ -53,7 +57,7 @@ func (b *Book) Follow(ctx context.Context, req *v1.FollowRequest) (*v1.FollowRes
 }
 
 // Keep records that a holder may cache a key that was valid at a log position. If it returns false, the holder must
-// not: this node does not know the holder, or the key may have ended since.
+// not: this node does not know the holder, is behind the holder's previous node, or the key may have ended since.
 func (b *Book) Keep(ctx context.Context, callerID []byte, key fsm.KeyID, position uint64) bool {
 	b.mu.Lock()
 	h := b.holders[holderID{rpc.CallerName(ctx), string(callerID)}]
@@ -61,7 +65,7 @@ func (b *Book) Keep(ctx context.Context, callerID []byte, key fsm.KeyID, positio
 		h.cached.add(key, b)
 	}
 	b.mu.Unlock()
-	if h == nil {
+	if h == nil || position < h.began { // its previous node may have left this key out of a response
 		return false
 	}
 	ended, all := b.cfg.Ended(position) // only now: a later revocation finds the record
@@ -110,7 +114,7 @@ func (b *Book) record(id holderID, address string, req *v1.FollowRequest) (poll 
 			return nil, fmt.Errorf("%w: this node has leases for %d callers already", fault.ErrOverloaded, maxHolders)
 		}
 		h = &holder{source: source{b.withName(id.credential), address}, unknownCache: true, affected: b.scanned}
-		h.probationEnds = now + probation
+		h.began, h.probationEnds = req.GetSeen(), now+probation
 		b.holders[id] = h
 	}
 	h.lastRequest, h.unknownCache = now, h.unknownCache && !req.GetNoted()
@@ -200,6 +204,9 @@ func (b *Book) news(state *fsm.State, seen uint64, h *holder) (*v1.FollowRespons
 	}
 	res := &v1.FollowResponse{
 		Through: view.Position(), Time: timestamppb.New(now), ClusterId: view.ClusterID(), NodeId: b.cfg.Self,
+	}
+	if view.Format() < selectiveFormat {
+		h = nil
 	}
 	ended, all := b.cfg.Ended(h.newsAfter(seen))
 	if res.Everything = all || seen == 0; res.Everything {

@@ -45,6 +45,8 @@ type holder struct {
 	unknownCache bool
 	// acknowledged is the log position through which the holder has dropped all ended keys. It never decreases.
 	acknowledged uint64
+	// began is the position that it had acknowledged elsewhere when it came to this node. It never changes.
+	began uint64
 	// No key that the holder may have ended after acknowledged and through unaffected, nor after affected and through
 	// Book.scanned. So a response can skip other users' keys, even those that the node has forgotten.
 	unaffected, affected uint64

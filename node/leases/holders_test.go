@@ -134,6 +134,7 @@ func TestOneUserCannotMakeAllLogoutsWaitForAHolder(t *testing.T) {
 // The node has forgotten the keys that ended after the position that the holder has seen.
 func TestAHolderIsToldOfItsOwnKeysOnly(t *testing.T) {
 	on(t, func(t *testing.T, n *node) {
+		n.apply(fsm.Upgrade{Format: 3})
 		c := n.caller()
 		c.req.Noted = true
 		c.acknowledge(c.ask())
@@ -156,6 +157,20 @@ func TestAHolderIsToldOfItsOwnKeysOnly(t *testing.T) {
 		}
 		if again := c.ask(); !slices.Equal(again.GetEndedKeyIds(), []string{key}) {
 			t.Errorf("that response was lost, and the next is %v", again)
+		}
+	})
+}
+
+// The holder could move to a node of release 0.1.0 that is behind.
+func TestBeforeFormat3AHolderIsToldOfAllKeys(t *testing.T) {
+	on(t, func(t *testing.T, n *node) {
+		c := n.caller()
+		c.req.Noted = true
+		c.acknowledge(c.ask())
+		key, revoke := n.session()
+		revoke()
+		if res := c.ask(); !slices.Equal(res.GetEndedKeyIds(), []string{key}) {
+			t.Errorf("want %s: %v", key, res)
 		}
 	})
 }

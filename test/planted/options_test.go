@@ -148,6 +148,7 @@ var tests = map[string][2]string{
 	"lease-within-age":           {"node/leases", "TestALeaseEndsBeforeTheNodeStopsWaiting"},
 	"lost-is-new":                {"node/leases", "TestOnlyCallersWithAVerdictAreAsked"},
 	"marked-while-lent":          {"node/leases", "TestLeasesOfAnEarlierRunAreWaitedFor"},
+	"moved-holder-caches-early":  {"test/cluster", "TestAClientThatMovesToANodeThatIsBehindCachesNoRevokedToken"},
 	"never-back":                 {"client", "TestLateVerdictsAreNotKept"},
 	"new-cluster-begins-anew":    {"client", "TestANewClusterBeginsAnew"},
 	"new-id":                     {"client", "TestAClientThatSaysGoodbyeUsesNoLease"},
