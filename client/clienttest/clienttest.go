@@ -174,7 +174,8 @@ func (c *Cluster) end() {
 }
 
 // Advance lets time pass for the nodes, so that tokens expire and refresh tokens rotate. It takes up to about a second.
-// Clients' caches notice only some seconds later: set Settings.NoLeases if a verified token has to expire at once.
+// Clients' caches notice only some seconds later: set Settings.NoLeases if a verified token has to expire at once,
+// or if the test goes on to end its session or to change its claims.
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
 	if d < 0 {

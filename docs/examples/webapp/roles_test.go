@@ -54,7 +54,7 @@ func TestARoleChangesAtOnceAtAllInstances(t *testing.T) {
 
 func TestChangingARoleNeedsARecentLogin(t *testing.T) {
 	t.Parallel()
-	cluster := clienttest.New(t)
+	cluster := clienttest.NewWith(t, clienttest.Settings{NoLeases: true}) // a lease would not notice Advance
 	app := start(t, cluster, io.Discard)
 	ada, bob := adaAndBob(t, app)
 	cluster.Advance(recentLogin + time.Minute)
