@@ -289,7 +289,7 @@ func TestLoginMetrics(t *testing.T) {
 				t.Errorf("%s: got %s, want %s", name, got, values)
 			}
 		}
-		want("keyquorum_refreshes_total", "access_only=0 ended=0 invalid=0 offered=0 repeated=0 reused=0")
+		want("keyquorum_refreshes_total", "access_only=0 ended=0 invalid=0 no_proof=0 offered=0 proven=0 repeated=0 reused=0 stale_proof=0 wrong_proof=0")
 		newHandset(t, m, &v1.LoginRequest{Session: "phone"})
 		phone := newHandset(t, m, &v1.LoginRequest{Session: "phone"})
 		phone.mustRefresh(m)
@@ -301,7 +301,7 @@ func TestLoginMetrics(t *testing.T) {
 		copied.wantRefused(m, "reused")
 		phone.wantRefused(m, "has ended")
 		(&handset{t: t, refresh: "kqr_"}).wantRefused(m, "not a whole")
-		want("keyquorum_refreshes_total", "access_only=1 ended=1 invalid=1 offered=3 repeated=1 reused=1")
+		want("keyquorum_refreshes_total", "access_only=1 ended=1 invalid=1 no_proof=0 offered=3 proven=0 repeated=1 reused=1 stale_proof=0 wrong_proof=0")
 		want("keyquorum_logins_total", "adoption=0 login=2")
 		want("keyquorum_sessions_surplus_total", "0")
 	})
