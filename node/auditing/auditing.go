@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -26,7 +25,7 @@ type Store interface {
 	// Head returns the head after the last stored record.
 	Head() audit.Head
 	// Append stores entries that follow the head before them: all of them durably, or none. It skips those that are stored
-	// already. There is a gap if others are missing before them.
+	// already. There is a gap if others are missing before them. It must not keep the slice.
 	Append(before audit.Head, entries []audit.Entry) error
 	// Fill stores missing entries.
 	Fill(before audit.Head, entries []audit.Entry) error
@@ -144,15 +143,7 @@ func (t *Trail) Append(before audit.Head, entries []audit.Entry) {
 		t.counts.Dropped += uint64(len(entries))
 		return
 	}
-	if n := len(t.queue); n > 0 && t.queue[n-1].last() == before {
-		c := &t.queue[n-1]
-		if need := len(c.entries) + len(entries); need > cap(c.entries) { // append would grow it by only a quarter
-			c.entries = slices.Grow(c.entries, need)
-		}
-		c.entries = append(c.entries, entries...)
-	} else {
-		t.queue = append(t.queue, chunk{before, slices.Clip(entries)})
-	}
+	t.queue = append(t.queue, chunk{before, entries})
 	t.waiting += len(entries)
 	t.broadcast()
 }

@@ -197,6 +197,26 @@ func TestWaitingRecordsAreWrittenBeforeTheEnd(t *testing.T) {
 	})
 }
 
+// TestALongQueueIsWrittenInGroups: the limit of a group can fall anywhere in the records of one Append.
+func TestALongQueueIsWrittenInGroups(t *testing.T) {
+	in(t, func(t *testing.T) {
+		r, all := run(t, nil), chain(40_000)
+		r.disk.fails.Store(true)
+		from := 0
+		for _, to := range []int{1, 8192, 8200, 30_000, 30_001, len(all)} {
+			r.Append(before(all, from), all[from:to])
+			from = to
+		}
+		synctest.Wait()
+		r.disk.fails.Store(false)
+		r.want(t, all)
+		if h := r.Health(); h.Waiting != 0 || h.Written != uint64(len(all)) || h.Missing != 0 {
+			t.Fatalf("%+v", h)
+		}
+		r.stop()
+	})
+}
+
 // TestRecordsAreDroppedIfTooManyWait: if too many records wait, new ones are dropped after a short wait, and copied from a peer later.
 func TestRecordsAreDroppedIfTooManyWait(t *testing.T) {
 	in(t, func(t *testing.T) {

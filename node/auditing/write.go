@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/keyquorum/keyquorum/internal/audit"
 )
 
 const (
@@ -20,13 +22,14 @@ const (
 func (t *Trail) write(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	var c chunk
 	for await(t, ctx.Done(), func() bool { return len(t.queue) > 0 }) {
-		c := t.queue[0]
-		c.entries = c.entries[:min(len(c.entries), maxGroup)]
+		c = t.group(c.entries[:0])
 		t.mu.Unlock()
 		err := t.cfg.Store.Append(c.before, c.entries)
 		t.mu.Lock()
 		t.written(c, err)
+		clear(c.entries)
 		wait := gather
 		if err != nil {
 			wait = retry
@@ -40,6 +43,18 @@ func (t *Trail) write(ctx context.Context) {
 	}
 	t.ended = true
 	t.broadcast()
+}
+
+// group copies the first entries of the queue into buffer, up to a gap or maxGroup. The lock is held.
+func (t *Trail) group(buffer []audit.Entry) chunk {
+	c := chunk{t.queue[0].before, buffer}
+	for i, next := range t.queue {
+		if i > 0 && next.before != c.last() {
+			break
+		}
+		c.entries = append(c.entries, next.entries[:min(len(next.entries), maxGroup-len(c.entries))]...)
+	}
+	return c
 }
 
 // written records whether the first entries of the queue were written, and removes them from it. The lock is held.
@@ -57,10 +72,12 @@ func (t *Trail) written(c chunk, err error) {
 		t.counts.Failures++
 		return
 	}
-	if first := &t.queue[0]; len(c.entries) < len(first.entries) {
-		first.before, first.entries = c.last(), first.entries[len(c.entries):]
-	} else {
-		t.queue = slices.Delete(t.queue, 0, 1)
+	whole, rest := 0, len(c.entries)
+	for ; rest > 0 && rest >= len(t.queue[whole].entries); whole++ {
+		rest -= len(t.queue[whole].entries)
+	}
+	if t.queue = slices.Delete(t.queue, 0, whole); rest > 0 {
+		t.queue[0] = chunk{c.last(), t.queue[0].entries[rest:]}
 	}
 	t.waiting -= len(c.entries)
 	t.counts.Written += uint64(len(c.entries))
