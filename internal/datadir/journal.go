@@ -56,10 +56,14 @@ func createJournal(path string) (*journal, error) {
 	if err := replace(path, j.encode(nil, nil, journalPages)); err != nil {
 		return nil, fmt.Errorf("create %s: %w", path, err)
 	}
-	var err error
-	j.generation = 1
-	j.file, err = openOwn(path, os.O_RDWR)
-	return j, err
+	file, err := openOwn(path, os.O_RDWR)
+	if err != nil {
+		return nil, err
+	}
+	// Linux caches what was written or read in one piece as one large page, which each small write and sync would walk.
+	dropCache(file)
+	j.generation, j.file = 1, file
+	return j, nil
 }
 
 func pagesFor(length int) int { return (length + pageRoom - 1) / pageRoom }

@@ -31,7 +31,8 @@ func (p pending) find(index uint64) []byte {
 }
 
 // recordOf returns a journal's record for wrapped entries: for each, the length of its envelope in 4 bytes, and the envelope.
-func recordOf(batch []*raft.Log) (record []byte) {
+func recordOf(batch []*raft.Log) []byte {
+	record := make([]byte, 0, recordSize(batch))
 	for _, l := range batch {
 		record = append(binary.BigEndian.AppendUint32(record, uint32(len(l.Data))), l.Data...)
 	}
@@ -83,6 +84,7 @@ func (c *checked) replay(at checkpoint) error {
 		dropCache(file)
 	}
 	records, err := c.journal.read()
+	dropCache(file) // as in createJournal
 	var all pending
 	for log := *c.log.Load(); err == nil && len(records) > 0; {
 		var wrapped *raft.Log
