@@ -79,8 +79,9 @@ func (c *Client) bindingURL(step string) string {
 }
 
 // offerBinding asks the browser to register a key, if its login has a challenge.
-func (c *Client) offerBinding(w http.ResponseWriter, t *Token) {
+func (c *Client) offerBinding(ctx context.Context, w http.ResponseWriter, t *Token) {
 	if !t.challenge.Empty() {
+		c.log.offered(ctx)
 		w.Header().Add(registrationHeader,
 			fmt.Sprintf("(ES256 RS256);path=%q;challenge=%q", c.bindingURL("register"), t.challenge.Reveal()))
 	}
@@ -88,6 +89,7 @@ func (c *Client) offerBinding(w http.ResponseWriter, t *Token) {
 
 // serveRegistration stores a browser's key. The cookie then ends soon, because only a refresh binds the session.
 func (c *Client) serveRegistration(w http.ResponseWriter, r *http.Request) {
+	c.log.hasRegistration.Store(true)
 	proof := unquote(r.Header.Get(proofHeader))
 	res, err := unlessOutage(r.Context(), c.memory.grace, func(ctx context.Context) (*v1.RegisterResponse, error) {
 		return c.nodes.RegisterUnproven(ctx, &v1.RegisterRequest{Proof: proof})

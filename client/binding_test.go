@@ -189,6 +189,24 @@ func TestWhichLoginsOfferBinding(t *testing.T) {
 	b.expect(200, "GET", "/")
 }
 
+func TestOffersThatNoBrowserAnswersAreLoggedOnce(t *testing.T) {
+	t.Parallel()
+	cluster := clienttest.New(t)
+	for registers, want := range map[bool]int{false: 1, true: 0} {
+		var log testkit.Log
+		kq := cluster.Client(client.Config{BindSessions: true, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		if registers {
+			boundBrowser(t, kq, "ada")
+		}
+		for i := range 110 {
+			newKeyed(t, kq).logIn(fmt.Sprint("user-", i))
+		}
+		if got := strings.Count(log.String(), "ServeBinding"); got != want {
+			t.Errorf("with a registration: %t; the log has the hint %d times, want %d", registers, got, want)
+		}
+	}
+}
+
 func TestBindingFollowsTheSettingsOfTheCookie(t *testing.T) {
 	t.Parallel()
 	var log testkit.Log

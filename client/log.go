@@ -26,6 +26,9 @@ type failureLog struct {
 	unadopted, unbound           rate.Sometimes
 	// hasBound is set once a browser's proof has arrived, which shows that nothing is in its way.
 	hasBound atomic.Bool
+	// offers counts the offers of binding, and hasRegistration is set once a browser has answered one.
+	offers          atomic.Uint64
+	hasRegistration atomic.Bool
 }
 
 func newFailureLog(logger *slog.Logger) *failureLog {
@@ -55,6 +58,17 @@ func (l *failureLog) notBinding(ctx context.Context, warnings []string) {
 		l.logger.WarnContext(ctx, "keyquorum: a login cannot be bound to its device", "reason",
 			cmp.Or(strings.Join(warnings, "; "), `update all nodes, then run "keyquorum upgrade"`))
 	})
+}
+
+// unansweredOffers is after how many offers of binding it is suspicious that no browser has registered.
+const unansweredOffers = 100
+
+// offered counts an offer of binding. If the router drops the registrations, only their absence shows it.
+func (l *failureLog) offered(ctx context.Context) {
+	if l.offers.Add(1) == unansweredOffers && !l.hasRegistration.Load() {
+		l.logger.WarnContext(ctx, "keyquorum: no browser has answered an offer to bind its session: unless none supports it, "+
+			"let your router or proxy pass "+BindingPath+" to Keyquorum; in Go, use ServeBinding", "offers", unansweredOffers)
+	}
 }
 
 // mayNotBind logs what a registration at a subdomain needs. If that is missing, no later request would show it.

@@ -95,7 +95,7 @@ func (c *Client) LoginBrowser(
 		return nil, err
 	}
 	c.SetCookies(w, t)
-	c.offerBinding(w, t)
+	c.offerBinding(r.Context(), w, t)
 	return &Verified{
 		User: user, Session: t.Session, IssuedAt: t.ExpiresAt.Add(-t.life), ExpiresAt: t.ExpiresAt,
 		LoggedInAt: t.loggedInAt, Bound: t.bound, token: secret.NewRef(t.Reveal()),
