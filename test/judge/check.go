@@ -277,9 +277,15 @@ func checkValid(r Rules, ops []*Op, add adder) {
 			continue
 		}
 		if o.Reason != v1.VerifyResponse_KEY_NOT_FOUND || !slices.ContainsFunc(ops, func(by *Op) bool { return canEnd(r, by, o) }) {
-			add("P3: a good token was called invalid", o)
+			add("P3: a good token was called invalid", append(lastRevocations(ops, o), o)...)
 		}
 	}
+}
+
+// lastRevocations returns the last few revocations that began before a verification ended.
+func lastRevocations(ops []*Op, verify *Op) []*Op {
+	before := slices.DeleteFunc(slices.Clone(ops), func(o *Op) bool { return !o.Kind.revokes() || o.Invoked > verify.Returned })
+	return before[max(0, len(before)-3):]
 }
 
 // canEnd reports whether an operation can have ended a token by the time at which the token was verified. If the operation was

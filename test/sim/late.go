@@ -38,8 +38,8 @@ func (w *World) arrive(ctx context.Context, req proto.Message, deliver delivery)
 		}
 	default:
 		user := userOf(req)
-		if i := slices.IndexFunc(w.books, func(b *book) bool { return b.user == user }); i >= 0 {
-			w.lateWorker(w.books[i]).repeat(ctx, service{late: deliver}, req)
+		if b := w.bookOf(user); b != nil {
+			w.lateWorker(b).repeat(ctx, service{late: deliver}, req)
 		} else if d := w.deviceOf(req); d != nil {
 			d.arriveLate(ctx, req, deliver)
 		} else {
@@ -68,6 +68,17 @@ func userOf(req proto.Message) string {
 		return named.GetUser()
 	}
 	return ""
+}
+
+// bookOf returns the book of a user whose writes are in the history; nil for any other.
+func (w *World) bookOf(user string) *book {
+	if i := slices.IndexFunc(w.books, func(b *book) bool { return b.user == user }); i >= 0 {
+		return w.books[i]
+	}
+	if i := slices.IndexFunc(w.apps, func(a *app) bool { return a.grace != 0 && a.regular.user == user }); i >= 0 {
+		return &w.apps[i].regular
+	}
+	return nil
 }
 
 func (w *World) lateWorker(b *book) *worker {
