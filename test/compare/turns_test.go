@@ -120,7 +120,12 @@ func (s *site) byTurns(l load, ours side, peers ...side) (our, peer score) {
 	for turn := range *turns {
 		for k := range sides {
 			next := (turn + k) % len(sides) // no side is always first
-			s.turn(l, sides[next](), &scores[next])
+			got := s.turn(l, sides[next]())
+			for try := 1; next > 0 && got.disturbed() && try < 3 && !*patient; try++ {
+				s.t.Logf("%s: the peer's turn is repeated, as Keyquorum's nodes were busy", s.row)
+				got = s.turn(l, sides[next]())
+			}
+			scores[next].add(got)
 		}
 	}
 	if *profiles != "" {
@@ -133,21 +138,40 @@ func (s *site) byTurns(l load, ours side, peers ...side) (our, peer score) {
 	return our, peer
 }
 
-func (s *site) turn(l load, c call, into *score) {
+// outcome is what one turn has measured. All but the rate are for each call.
+type outcome struct {
+	rate, allocations float64
+	processor         map[string]float64
+}
+
+// disturbed reports whether Keyquorum's nodes used more than a fifth of a core, as for a snapshot. Idle, they use half of that.
+func (o outcome) disturbed() bool {
+	return (o.processor["leader"]+o.processor["followers"])*o.rate > 0.2e6
+}
+
+func (s *score) add(o outcome) {
+	s.figures, s.allocations = append(s.figures, o.rate), append(s.allocations, o.allocations)
+	if s.processor == nil {
+		s.processor = map[string]sample{}
+	}
+	for name, used := range o.processor {
+		s.processor[name] = append(s.processor[name], used)
+	}
+}
+
+func (s *site) turn(l load, c call) outcome {
 	runtime.GC() // no side collects the other's garbage
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	used, begun := s.processorTimes(), time.Now()
 	made := float64(s.run(l, c))
-	into.figures = append(into.figures, made/time.Since(begun).Seconds())
-	if into.processor == nil {
-		into.processor = map[string]sample{}
-	}
+	o := outcome{rate: made / time.Since(begun).Seconds(), processor: map[string]float64{}}
 	for name, total := range s.processorTimes() {
-		into.processor[name] = append(into.processor[name], float64((total-used[name]).Microseconds())/made)
+		o.processor[name] = float64((total - used[name]).Microseconds()) / made
 	}
 	runtime.ReadMemStats(&after)
-	into.allocations = append(into.allocations, float64(after.Mallocs-before.Mallocs)/made)
+	o.allocations = float64(after.Mallocs-before.Mallocs) / made
+	return o
 }
 
 func (s *site) processorTimes() map[string]time.Duration {
