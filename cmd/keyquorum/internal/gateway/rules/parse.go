@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/keyquorum/keyquorum/internal/identity"
 )
 
 // parser turns YAML into rules and collects all faults. Its methods take "at", the place that messages name.
@@ -205,6 +207,9 @@ func (p *parser) field(r *Rule, key string, n *yaml.Node) {
 		}
 	case "audience":
 		r.Audience = p.literal(at, n)
+		if err := identity.CheckName(r.Audience); err != nil {
+			p.fault(at, "%v", err)
+		}
 	case "cookie":
 		r.Cookie = p.text(at, n)
 		if (&http.Cookie{Name: r.Cookie}).Valid() != nil { //nolint:gosec // G124: nobody gets this cookie

@@ -103,6 +103,7 @@ func TestFaultsAreRefusedByName(t *testing.T) {
 		"access: public, path: /, methods: OPTIONS": "--cors-origin",
 		"methods: [PSOT]":                           "PSOT",
 		"exact: true":                               "needs a path",
+		`audience: "a\tb"`:                          "rule 1: audience: must not contain control",
 		"cookie: a b":                               "rule 1: cookie",
 	} {
 		texts[string(file(rule).Text)] = want
