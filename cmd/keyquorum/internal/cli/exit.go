@@ -171,7 +171,7 @@ func unreached(e *rpcclient.Error) string {
 		return "check that a node runs at that address, or try another node with --addr"
 	}
 	if strings.HasPrefix(e.Node, "http://") {
-		return "set --tls-ca to that CA"
+		return "set --tls-ca to that CA, or use --config with the operator's client.yaml"
 	}
 	return "" // the message says which side to correct
 }
