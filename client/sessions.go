@@ -52,7 +52,8 @@ type Device struct {
 }
 
 // Devices returns the Sessions of v's user: the current one, and then the most recently renewed first. To end one, pass
-// its ID to RevokeSession; LogoutOthers ends all but the current one. The service needs the role viewer.
+// its ID to RevokeSession; LogoutOthers ends all but the current one, including the unnamed session, whose ID is empty.
+// The service needs the role viewer.
 func (c *Client) Devices(ctx context.Context, v *Verified) ([]Device, error) {
 	if v == nil {
 		return nil, invalidArgument("verified", "it is nil: use the result of FromContext behind Require")
