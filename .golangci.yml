@@ -21,6 +21,8 @@ formatters:
       local-prefixes: [github.com/keyquorum/keyquorum]
   exclusions:
     generated: strict
+    # Unlike the linters, the formatters walk all folders. This one has build output: patched copies and earlier releases.
+    paths: [^bin/]
 
 linters:
   default: none
