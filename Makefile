@@ -371,14 +371,17 @@ mod-check: client-modules ## Fail if a go.mod is not tidy or a module's content 
 	for module in . $(MODULES); do (cd $$module && $(GO) mod tidy -diff); done
 	$(GO) mod verify
 
+# Nobody runs these builds, and optimising them takes a third of their time.
+unoptimized = $(call static,build) -gcflags 'all=-N -l'
+
 .PHONY: cross
 cross: ## Compile the command for Windows and macOS: docs/reference/platforms.md
-	GOOS=windows GOARCH=amd64 $(call static,build) ./cmd/... ./client/...
-	GOOS=darwin GOARCH=arm64 $(call static,build) ./cmd/... ./client/...
+	GOOS=windows GOARCH=amd64 $(unoptimized) ./cmd/... ./client/...
+	GOOS=darwin GOARCH=arm64 $(unoptimized) ./cmd/... ./client/...
 
 .PHONY: wasip1
 wasip1: ## Build what has to run on wasip1
-	GOOS=wasip1 GOARCH=wasm $(call static,build) $(WASI_PKGS)
+	GOOS=wasip1 GOARCH=wasm $(unoptimized) $(WASI_PKGS)
 
 ##@ Protos
 
