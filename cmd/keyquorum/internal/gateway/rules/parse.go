@@ -207,7 +207,7 @@ func (p *parser) field(r *Rule, key string, n *yaml.Node) {
 		}
 	case "audience":
 		r.Audience = p.literal(at, n)
-		if err := identity.CheckName(r.Audience); err != nil {
+		if err := identity.CheckName(r.Audience); err != nil && r.Audience != "" {
 			p.fault(at, "%v", err)
 		}
 	case "cookie":
