@@ -66,8 +66,9 @@ const unansweredOffers = 100
 // offered counts an offer of binding. If the router drops the registrations, only their absence shows it.
 func (l *failureLog) offered(ctx context.Context) {
 	if l.offers.Add(1) == unansweredOffers && !l.hasRegistration.Load() {
-		l.logger.WarnContext(ctx, "keyquorum: no browser has answered an offer to bind its session: unless none supports it, "+
-			"let your router or proxy pass "+BindingPath+" to Keyquorum; in Go, use ServeBinding", "offers", unansweredOffers)
+		l.logger.WarnContext(ctx, "keyquorum: no browser has answered this process's offers to bind a session: "+
+			"unless none supports it or another process gets the answers, let your router or proxy pass "+BindingPath+
+			" to Keyquorum; in Go, use ServeBinding", "offers", unansweredOffers)
 	}
 }
 
