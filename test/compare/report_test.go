@@ -160,7 +160,7 @@ func method(t *testing.T) string {
 		proxy = "The gateway's peer is oauth2-proxy " + strings.TrimPrefix(built.Main.Version, "v") + "."
 	}
 	return fmt.Sprintf(`Each figure is the median of %d turns of %s, or of %s for the site. Memory is the median of the three nodes.
-± is half of their range. A ratio above 1 means that Keyquorum does better. Callers and servers share %d cores (%s).
+± is half the range of those values. A ratio above 1 means that Keyquorum does better. Callers and servers share %d cores (%s).
 Redis is one server without replicas or persistence, while Keyquorum and etcd have three nodes that sync to disk.
 Measured in %s with %s, Redis %s, rueidis %s with golang-jwt %s, scs %s, and etcd %s with client %s.
 %s
@@ -203,5 +203,13 @@ Method.
 	check(t, os.WriteFile(file, []byte("no marks\n"), 0o600))
 	if r.write(dir) == nil {
 		t.Error("a file without marks was accepted")
+	}
+}
+
+func TestRepeatedTurnsDoNotCount(t *testing.T) {
+	s := score{figures: sample{0, 0, 0}, dropped: []int{1, 2}}
+	// The last value is that of a turn for a profile.
+	if got, want := s.counted(sample{10, 11, 12, 13, 14, 15}), (sample{10, 13, 14}); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -177,7 +177,7 @@ func (s *site) unseen(callers, n int) []result {
 // memory measures by how much each session has grown the resident memory of each node, right after the last login.
 func (s *site) memory(n int) []result {
 	s.grow(n)
-	res := result{what: fmt.Sprintf("Resident memory per session, %s sessions", grouped(n)), peer: "Redis, signing keys only", cost: "B"}
+	res := result{what: fmt.Sprintf("Resident memory per session and node, %s sessions", grouped(n)), peer: "Redis, signing keys only", cost: "B"}
 	for i, node := range s.cluster.Nodes {
 		res.ours.figures = append(res.ours.figures, (resident(s.t, node.PID())-s.empty[i])/float64(n))
 	}

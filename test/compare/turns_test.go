@@ -96,6 +96,18 @@ type score struct {
 	allocations sample
 	// processor has the microseconds of processor time for each call, by the names of site.processes.
 	processor map[string]sample
+	// dropped has the numbers of the side's turns that were repeated, and so do not count.
+	dropped []int
+}
+
+// counted returns the values of the turns that count, of one value for each turn that the side took.
+func (s score) counted(all sample) (kept sample) {
+	for turn, value := range all[:len(s.figures)+len(s.dropped)] {
+		if !slices.Contains(s.dropped, turn) {
+			kept = append(kept, value)
+		}
+	}
+	return kept
 }
 
 // busy lists the processes that have a share of at least 1% in the processor time.
@@ -113,6 +125,9 @@ func (s score) busy() string {
 	return fmt.Sprintf("%s µs (%s), %.0f allocs", rounded(sum, 3), strings.Join(parts, ", "), s.allocations.median())
 }
 
+// peerTries is how often a peer's turn may be disturbed before the comparison gives up.
+const peerTries = 10
+
 // byTurns measures calls per second. Of several setups of the peer, the fastest counts.
 func (s *site) byTurns(l load, ours side, peers ...side) (our, peer score) {
 	sides := append([]side{ours}, peers...)
@@ -121,8 +136,12 @@ func (s *site) byTurns(l load, ours side, peers ...side) (our, peer score) {
 		for k := range sides {
 			next := (turn + k) % len(sides) // no side is always first
 			got := s.turn(l, sides[next]())
-			for try := 1; next > 0 && got.disturbed() && try < 3 && !*patient; try++ {
+			for try := 1; next > 0 && got.disturbed() && !*patient; try++ {
+				if try == peerTries {
+					s.t.Fatalf("%s: Keyquorum's nodes were busy in %d turns of the peer: use an idle machine", s.row, try)
+				}
 				s.t.Logf("%s: the peer's turn is repeated, as Keyquorum's nodes were busy", s.row)
+				scores[next].dropped = append(scores[next].dropped, turn+len(scores[next].dropped))
 				got = s.turn(l, sides[next]())
 			}
 			scores[next].add(got)

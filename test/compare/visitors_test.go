@@ -141,11 +141,11 @@ func (s *site) wholeSite(n int) []result {
 	our, their := s.byTurns(load{siteCallers, unlimited, length}, ours.nextTurn, theirs.nextTurn)
 	ours.nextTurn()
 	theirs.nextTurn()
-	perSecond := func(count *atomic.Int64) string {
-		return rounded(float64(count.Load())/length.Seconds()/float64(len(ours.p99)), 2)
+	perSecond := func(v *visitors, count *atomic.Int64) string {
+		return rounded(float64(count.Load())/length.Seconds()/float64(len(v.p99)), 2)
 	}
 	note := fmt.Sprintf("The site had %s refreshes and %s logouts a second; with scs, %s logouts.",
-		perSecond(&ours.refreshes), perSecond(&ours.logouts), perSecond(&theirs.logouts))
+		perSecond(ours, &ours.refreshes), perSecond(ours, &ours.logouts), perSecond(theirs, &theirs.logouts))
 	s.t.Log(note)
 	if !*patient && length > shortestTTL && (ours.refreshes.Load() == 0 || ours.logouts.Load() == 0 || theirs.logouts.Load() == 0) {
 		s.t.Fatal("the comparison needs refreshes and logouts")
@@ -155,7 +155,7 @@ func (s *site) wholeSite(n int) []result {
 		{what: what + ", requests", peer: scsWithRedis, ours: our, theirs: their, note: note},
 		{
 			what: what + ", p99", peer: scsWithRedis, cost: "ms",
-			ours: score{figures: ours.p99[:*turns]}, theirs: score{figures: theirs.p99},
+			ours: score{figures: our.counted(ours.p99)}, theirs: score{figures: their.counted(theirs.p99)},
 		},
 	}
 }
