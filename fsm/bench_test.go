@@ -302,7 +302,6 @@ func BenchmarkApplyRefresh(b *testing.B) {
 	before := heap()
 	r := newRig(b, nil)
 	r.ok(at(0), Upgrade{Format: 2})
-	var entries [][]byte
 	for first := 0; first < users; first += batch {
 		ops := make([]Op, batch)
 		for i := range ops {
@@ -315,22 +314,22 @@ func BenchmarkApplyRefresh(b *testing.B) {
 		r.apply(at(float64(first)/1e4), ops...)
 	}
 	active := heap() - before
-	for first := 0; first < users; first += batch {
-		ops := make([]Op, batch)
-		for i := range ops {
-			state, _ := r.View().RefreshState(name(first+i), "phone")
-			ops[i] = Refresh{User: name(first + i), Session: "phone", Secret: state.Secret, Number: 1}
-		}
-		entries = append(entries, r.log(at(20+float64(first)/1e4), ops...).Data)
-	}
 	b.ReportAllocs()
 	n := 0
 	for b.Loop() {
 		if n++; n%batch != 0 {
 			continue
 		}
-		r.index++
-		if res := r.Apply(&raft.Log{Index: r.index, Data: entries[n/batch%len(entries)]}).([]Result); res[0].Err != nil {
+		b.StopTimer()
+		ops := make([]Op, batch)
+		for i := range ops {
+			user := name((n + i) % users)
+			state, _ := r.View().RefreshState(user, "phone")
+			ops[i] = Refresh{User: user, Session: "phone", Secret: state.Secret, Number: 1}
+		}
+		entry := r.log(at(20+float64(n)/1e6), ops...)
+		b.StartTimer()
+		if res := r.Apply(entry).([]Result); res[0].Err != nil {
 			b.Fatal(res[0].Err)
 		}
 	}
