@@ -60,7 +60,8 @@ var rows = []row{
 	{"issue-64", writing, alsoTLS, func(s *site) []result { return s.issuing(64) }},
 	{"issue-256", writing, 0, func(s *site) []result { return s.issuing(256) }},
 	{"plain-64", writing, 0, func(s *site) []result { return s.issuingPlain(64) }},
-	{"refresh-8", writing, 0, func(s *site) []result { return s.refreshing(8, atMost(50_000)) }},
+	// Otherwise the first snapshot, with all sessions of the rows above, can fall into these rows' turns.
+	{"refresh-8", writing, fresh, func(s *site) []result { return s.refreshing(8, atMost(50_000)) }},
 	{"refresh-64", writing, 0, func(s *site) []result { return s.refreshing(64, atMost(50_000)) }},
 	{"wake-64", writing, 0, func(s *site) []result { return s.waking(64, atMost(50_000)) }},
 	{"site", visiting, fresh, func(s *site) []result { return s.wholeSite(atMost(100_000)) }},
