@@ -148,10 +148,10 @@ func TestARefreshNeverUndoesALogInOrLogOut(t *testing.T) {
 	})
 }
 
-func TestTheReferencePublishesTokenAndRevoke(t *testing.T) {
+func TestTheGuidePublishesOnlyTokenAndRevoke(t *testing.T) {
 	testkit.Full(t)
 	t.Parallel()
-	lines := testkit.ReadPage(t, "docs/reference/gateway.md").Code(t, "", "nginx")[0]
+	lines := testkit.ReadPage(t, "docs/guides/oauth-apps.md").Code(t, "Publish the two endpoints", "nginx")[0]
 	p := proxies[0]
 	p.flags, p.changes = " --public-refresh", []string{"location / {", lines + "location / {"}
 	b := p.browse(t)
@@ -166,6 +166,7 @@ func TestTheReferencePublishesTokenAndRevoke(t *testing.T) {
 	post("/token", "grant_type=refresh_token&refresh_token=", 200)
 	post("/revoke", "token=", 200)
 	post("/token", "grant_type=refresh_token&refresh_token=", 400)
+	post("/auth/../token", "grant_type=refresh_token&refresh_token=", 400) // it must reach /token, not /auth
 }
 
 // patient tests late cookies with the real limit of 100 seconds, not with one second.
