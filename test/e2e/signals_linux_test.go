@@ -6,8 +6,10 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -45,10 +47,19 @@ func put(t *testing.T, path, text string) string {
 // detached returns a command that runs the binary without the terminal of the tests, after some shell commands.
 func detached(t *testing.T, setup string, args ...string) *exec.Cmd {
 	t.Helper()
+	undoNohup()
 	cmd := process.Command("/bin/sh", append([]string{"-c", setup + "\nexec \"$@\"", "sh", testkit.Binary(t)}, args...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return cmd
 }
+
+// undoNohup keeps commands from ignoring SIGHUP because the tests run under nohup. A signal that is caught is not
+// inherited as ignored.
+var undoNohup = sync.OnceFunc(func() {
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
+})
 
 // giveTerminal gives a detached command a controlling terminal. Closing the result is like closing the terminal's window.
 func giveTerminal(t *testing.T, cmd *exec.Cmd) *os.File {
@@ -220,8 +231,8 @@ func TestHarmlessSignalsStopNoService(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := process.Start(t, detached(t, "", s.args(t, "127.0.0.1:0")...))
 			p.Log.Await(t, s.ready)
-			for _, signal := range []syscall.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH, syscall.SIGALRM, syscall.SIGPIPE} {
-				p.Signal(signal)
+			for _, harmless := range []syscall.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH, syscall.SIGALRM, syscall.SIGPIPE} {
+				p.Signal(harmless)
 			}
 			for range 2 {
 				testkit.Contains(t, hangUp(t, p.PID(), p.Log.String), `failed=""`)
