@@ -320,6 +320,37 @@ func TestAnAppRefreshesWithProofs(t *testing.T) {
 	}
 }
 
+// endsProofs answers each RefreshBound like a leader that has ended the session before the other nodes know it.
+type endsProofs struct{ next http.RoundTripper }
+
+func (e endsProofs) RoundTrip(r *http.Request) (*http.Response, error) {
+	if strings.HasSuffix(r.URL.Path, "/RefreshBound") {
+		return failingNode("aborted").RoundTrip(r)
+	}
+	return e.next.RoundTrip(r)
+}
+
+func TestAGoodProofForAnEndingSessionIsNotCalledWrong(t *testing.T) {
+	t.Parallel()
+	const url = "https://shop.example/token"
+	kq := clienttest.New(t).Client(client.Config{
+		WrapTransport: func(next http.RoundTripper) http.RoundTripper { return endsProofs{next} },
+	})
+	key := softkey.New()
+	first, err := kq.Issue(t.Context(), "ada", nil, client.BindToKey(key.Thumbprint()), client.WithRefresh(0, 0))
+	noError(t, err)
+	prove := func(nonce string) error {
+		return ignore(kq.RefreshWithProof(t.Context(), first.RevealRefresh(), client.Proof{JWT: key.DPoP("POST", url, nonce), Method: "POST", URL: url}))
+	}
+	stale, ok := errors.AsType[*client.NonceError](prove(""))
+	if !ok {
+		t.Fatal("a proof without a nonce gets none")
+	}
+	if err := prove(stale.Nonce); !errors.Is(err, client.ErrInvalidToken) || errors.Is(err, client.ErrProof) {
+		t.Errorf("got %v, want only that the session has ended", err)
+	}
+}
+
 func TestTheVariableForBinding(t *testing.T) {
 	for value, want := range map[string]bool{"": false, "0": false, `"True"`: true, "1": true} {
 		if t.Setenv("KEYQUORUM_BIND_SESSIONS", value); client.FromEnv().BindSessions != want {

@@ -58,7 +58,11 @@ func (c *Client) RefreshWithProof(ctx context.Context, refreshToken string, p Pr
 		// Some apps always send a proof. A cluster that cannot bind lacks the call, and its screening finds a proof forged.
 		if errors.Is(err, rpcclient.ErrUnimplemented) || errors.Is(err, rpcclient.ErrFailedPrecondition) ||
 			errors.Is(err, rpcclient.ErrConflict) {
-			return c.nodes.RefreshUnproven(ctx, &v1.RefreshRequest{RefreshToken: refreshToken, Audience: &c.cfg.Audience})
+			plain, plainErr := c.nodes.RefreshUnproven(ctx, &v1.RefreshRequest{RefreshToken: refreshToken, Audience: &c.cfg.Audience})
+			// If the session is bound, the first answer stands: this one can be from a node that has not yet seen it end.
+			if !errors.Is(plainErr, rpcclient.ErrNoProof) {
+				return plain, plainErr
+			}
 		}
 		return res, err
 	})

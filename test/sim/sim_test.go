@@ -248,6 +248,7 @@ var kept = map[uint64]string{
 	52:     "a leader that has learned the time only a moment ago has nothing rotated yet",
 	62:     "a login replaces nothing, and does not wait, while everybody is being revoked",
 	234:    "on slow links, with messages delayed, a rotation takes more than a second",
+	871:    "a good proof for a session that is just ending is called wrong by a node that is behind",
 	1244:   "a logout that was refused arrives again late, and ends a session of the user who visits in outages",
 	5138:   "a transfer of leadership that hangs in an earlier term refuses all writes later",
 	105031: "a node that was without the others for long carries the time on by a clock that is a tenth off",
