@@ -122,6 +122,13 @@ func TestFaultsAreRefusedByName(t *testing.T) {
 	}
 }
 
+func TestAnAudienceOfTheWrongTypeIsOneFault(t *testing.T) {
+	_, err := Parse(file("audience: [a]"))
+	if got := fmt.Sprint(err); strings.Count(got, "rule 1: audience") != 1 {
+		t.Errorf("want one fault of the audience: %s", got)
+	}
+}
+
 func TestDoubtfulRulesGetAWarning(t *testing.T) {
 	for rule, want := range map[string]string{
 		"path: /orgs/$id":                   "write %24",
