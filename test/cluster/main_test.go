@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +12,10 @@ import (
 	"github.com/keyquorum/keyquorum/internal/testkit"
 )
 
-func TestMain(m *testing.M) { os.Exit(testkit.Search(m)) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the clusters are small and short-lived
+	os.Exit(testkit.Search(m))
+}
 
 // in runs a test in virtual time. At the level quick, it skips the test unless it is in the sample.
 func in(t *testing.T, test func(*testing.T)) {

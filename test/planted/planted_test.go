@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -52,7 +53,10 @@ type catch struct {
 	err   error
 }
 
-func TestMain(m *testing.M) { os.Exit(testkit.Search(m)) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the simulated worlds are small and short-lived
+	os.Exit(testkit.Search(m))
+}
 
 // faults returns the names of the patches.
 func faults(t *testing.T) []string {
