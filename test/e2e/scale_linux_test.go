@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ var scaleSizes = flag.String("sessions", "", "numbers of sessions for TestScale,
 const (
 	// scaleThreshold is the number of log entries between snapshots. Only the phase "snapshot" writes so many.
 	scaleThreshold = 2048
+	// scaleLeast is more sessions than the logins replace, so that none ends a session whose token is being verified.
+	scaleLeast     = 4 * scaleThreshold
 	scaleTokens    = 500
 	verifyInterval = 2 * time.Millisecond
 	writeInterval  = 40 * time.Millisecond
@@ -40,8 +43,8 @@ func TestScale(t *testing.T) {
 	table := scaleTable{cells: map[string][]string{}}
 	for text := range strings.SplitSeq(*scaleSizes, ",") {
 		sessions, err := strconv.Atoi(text)
-		if err != nil || sessions < scaleThreshold {
-			t.Fatalf("-sessions: %q is not a number of at least %d", text, scaleThreshold)
+		if err != nil || sessions < scaleLeast {
+			t.Fatalf("-sessions: %q is not a number of at least %d", text, scaleLeast)
 		}
 		t.Run(text, func(t *testing.T) {
 			(&scale{Cluster: e2e.New(t, 3), t: t, sessions: sessions, table: &table}).measure()
@@ -74,6 +77,8 @@ type scale struct {
 	sessions int
 	table    *scaleTable
 	api      *rpcclient.Client
+	// logins counts those that were sent.
+	logins atomic.Int64
 }
 
 func (s *scale) report(row, cell string) {
@@ -160,6 +165,11 @@ func (s *scale) load() {
 	}
 	s.start(s.Nodes[1])
 	s.api = s.Client()
+	user, id := scaleSession(0)
+	s.await("the end of the first session, which awaitWrite begins anew", func() bool {
+		_, err := s.api.Revoke(s.t.Context(), &v1.RevokeRequest{User: user, Session: &id})
+		return err == nil
+	})
 	s.awaitWrite()
 }
 
@@ -187,10 +197,10 @@ func (s *scale) start(nodes ...*e2e.Node) {
 	}
 }
 
-// issue issues a token in one of the loaded sessions. Successive i are far apart.
-func (s *scale) issue(i int) (string, error) {
-	user, id := scaleSession(i * 104729 % s.sessions)
-	res, err := s.api.Issue(s.t.Context(), &v1.IssueRequest{User: user, Session: id, Ttl: durationpb.New(scaleTTL)})
+// issue replaces one of the loaded sessions by a new login. Each call takes another one, far from the last.
+func (s *scale) issue() (string, error) {
+	user, id := scaleSession(int(s.logins.Add(1)) * 104729 % s.sessions)
+	res, err := s.api.Login(s.t.Context(), &v1.LoginRequest{User: user, Session: id, Ttl: durationpb.New(scaleTTL)})
 	return res.GetToken(), err
 }
 
@@ -199,7 +209,7 @@ func (s *scale) issueSome(n int) []string {
 	tokens := make([]string, n)
 	for i := range tokens {
 		var err error
-		if tokens[i], err = s.issue(i); err != nil {
+		if tokens[i], err = s.issue(); err != nil {
 			s.t.Errorf("issue: %v", err)
 			s.awaitWrite()
 		}
@@ -207,9 +217,11 @@ func (s *scale) issueSome(n int) []string {
 	return tokens
 }
 
+// awaitWrite issues a token in the first session. A login that replaces a session would also wait for a node that has died.
 func (s *scale) awaitWrite() {
+	user, id := scaleSession(0)
 	s.await("a write", func() bool {
-		_, err := s.issue(0)
+		_, err := s.api.Issue(s.t.Context(), &v1.IssueRequest{User: user, Session: id, Ttl: durationpb.New(scaleTTL)})
 		return err == nil
 	})
 }
@@ -217,8 +229,8 @@ func (s *scale) awaitWrite() {
 // snapshot makes all nodes take a snapshot, and returns the slowest. It checks that writes continue meanwhile.
 func (s *scale) snapshot() (slowest span) {
 	begun := time.Now()
-	stop := callEvery(s.t, writeInterval, func(i int) error {
-		_, err := s.issue(i)
+	stop := callEvery(s.t, writeInterval, func(int) error {
+		_, err := s.issue()
 		return err
 	})
 	s.issueSome(scaleThreshold - scaleTokens)

@@ -20,10 +20,13 @@ const scaleTTL = 24 * time.Hour
 
 // scaleSession names session i. Each user has two.
 func scaleSession(i int) (user, id string) {
-	return fmt.Sprintf("%08d@example.org", i/2), []string{"", "phone"}[i%2]
+	return fmt.Sprintf("%08d@example.org", i/2), []string{"laptop", "phone"}[i%2]
 }
 
-// writeBackup writes a backup with the given number of sessions, each with a real key.
+// dormantAtScale reports whether session i has no access token. A tenth are active, as in the manual's examples for sizing.
+func dormantAtScale(i int) bool { return i%10 != 0 }
+
+// writeBackup writes a backup with the given number of sessions, each with a real refresh secret.
 func writeBackup(path string, ring *seal.Keyring, sessions int) error {
 	entries := make(chan []byte, 64)
 	var proposer errgroup.Group
@@ -38,8 +41,9 @@ func writeBackup(path string, ring *seal.Keyring, sessions int) error {
 	if err := errors.Join(proposer.Wait(), state.Err()); err != nil {
 		return err
 	}
-	if got := state.View().SessionCount(); got != sessions {
-		return fmt.Errorf("the state has %d sessions, want %d", got, sessions)
+	active := (sessions + 9) / 10
+	if v := state.View(); v.SessionCount() != sessions || v.DormantCount() != sessions-active {
+		return fmt.Errorf("%d of %d sessions are dormant, want %d of %d", v.DormantCount(), v.SessionCount(), sessions-active, sessions)
 	}
 	file, err := os.Create(path)
 	if err != nil {
@@ -49,27 +53,58 @@ func writeBackup(path string, ring *seal.Keyring, sessions int) error {
 	return errors.Join(backup.Write(file, &backup.Backup{Meta: meta, State: state.View()}, ring), file.Close())
 }
 
+// proposeSessions sends the log of a cluster in which most users logged in an hour ago, and the others now.
 func proposeSessions(entries chan<- []byte, ring *seal.Keyring, sessions int) error {
+	now := time.Now().Truncate(time.Millisecond)
+	earlier := now.Add(-time.Hour)
+	send := func(at time.Time, ops ...fsm.Op) error {
+		entry := fsm.Entry{Time: at}
+		for _, op := range ops {
+			entry.Commands = append(entry.Commands, fsm.Command{Op: op})
+		}
+		data, err := fsm.EncodeEntry(entry)
+		if err == nil {
+			entries <- data
+		}
+		return err
+	}
+	each := func(dormant bool, at time.Time, opOf func(user, id string) (fsm.Op, error)) error {
+		var ops []fsm.Op
+		for i := range sessions {
+			if dormantAtScale(i) == dormant {
+				op, err := opOf(scaleSession(i))
+				if err != nil {
+					return err
+				}
+				ops = append(ops, op)
+			}
+			if len(ops) == 250 || len(ops) > 0 && i == sessions-1 {
+				if err := send(at, ops...); err != nil {
+					return err
+				}
+				ops = nil
+			}
+		}
+		return nil
+	}
 	check, err := ring.Prove(keyring.ProofCluster, "scale")
 	if err != nil {
 		return err
 	}
-	commands := []fsm.Command{{Op: fsm.Found{ClusterID: "scale", Settings: fsm.DefaultSettings(), KeyringCheck: check}}}
-	for i := range sessions {
-		op := fsm.Issue{TTL: scaleTTL, Candidate: new(fsm.Candidate)}
-		op.User, op.Session = scaleSession(i)
-		if op.Candidate.Random, op.Candidate.Sealed, err = ring.NewKey(op.User); err != nil {
-			return err
-		}
-		if commands = append(commands, fsm.Command{Op: op}); len(commands) < 250 && i < sessions-1 {
-			continue
-		}
-		data, err := fsm.EncodeEntry(fsm.Entry{Time: time.Now().Truncate(time.Millisecond), Commands: commands})
-		if err != nil {
-			return err
-		}
-		entries <- data
-		commands = commands[:0]
+	return errors.Join(
+		send(earlier, fsm.Found{ClusterID: "scale", Settings: fsm.DefaultSettings(), KeyringCheck: check}, fsm.Upgrade{Format: fsm.NewestFormat}),
+		each(true, earlier, func(user, id string) (fsm.Op, error) { return scaleLogin(ring, user, id, time.Minute) }),
+		each(true, now, func(user, id string) (fsm.Op, error) {
+			return fsm.Expire{Items: []fsm.ExpireItem{{User: user, Session: id}}}, nil
+		}),
+		each(false, now, func(user, id string) (fsm.Op, error) { return scaleLogin(ring, user, id, scaleTTL) }))
+}
+
+func scaleLogin(ring *seal.Keyring, user, id string, ttl time.Duration) (op fsm.Login, err error) {
+	op = fsm.Login{User: user, Session: id, TTL: ttl}
+	if op.Candidate.Random, op.Candidate.Sealed, err = ring.NewKey(user); err != nil {
+		return op, err
 	}
-	return nil
+	op.Secret.Random, op.Secret.Sealed, err = ring.NewSecretUnder(ring.Primary(), user)
+	return op, err
 }
