@@ -22,7 +22,7 @@ var (
 	tlsFlag  = flag.String("tls", "both", "off, on or both; without -rows, only a few rows are measured with TLS")
 	tokens   = flag.Int("tokens", 500_000, "sessions of the rows many and memory, and the most of any other")
 	turns    = flag.Int("turns", 3, "turns of each side in a row")
-	turnTime = flag.Duration("turn", 2*time.Second, "length of a turn; those of the row site are four times as long")
+	turnTime = flag.Duration("turn", 2*time.Second, "length of a turn; the rows site and sustained-64 have longer ones")
 	share    = flag.Bool("share", false, "start servers only once for each mode, which is quicker, and spoils the row memory")
 	warmTime = flag.Duration("warm", time.Minute, "longest time for filling a client's cache")
 	docs     = flag.String("docs", "", "folder with the performance.md that a run of all rows and modes updates")
@@ -59,11 +59,15 @@ var rows = []row{
 	{"issue-8", writing, 0, func(s *site) []result { return s.issuing(8) }},
 	{"issue-64", writing, alsoTLS, func(s *site) []result { return s.issuing(64) }},
 	{"issue-256", writing, 0, func(s *site) []result { return s.issuing(256) }},
+	{"plain-1", writing, fresh, func(s *site) []result { return s.issuingPlain(1) }},
+	{"plain-8", writing, 0, func(s *site) []result { return s.issuingPlain(8) }},
 	{"plain-64", writing, 0, func(s *site) []result { return s.issuingPlain(64) }},
-	// Otherwise the first snapshot, with all sessions of the rows above, can fall into these rows' turns.
+	{"plain-256", writing, 0, func(s *site) []result { return s.issuingPlain(256) }},
+	// A snapshot of all sessions of the rows above would fill one of these short turns. The row sustained-64 has its cost.
 	{"refresh-8", writing, fresh, func(s *site) []result { return s.refreshing(8, atMost(50_000)) }},
 	{"refresh-64", writing, 0, func(s *site) []result { return s.refreshing(64, atMost(50_000)) }},
 	{"wake-64", writing, 0, func(s *site) []result { return s.waking(64, atMost(50_000)) }},
+	{"sustained-64", writing, fresh, func(s *site) []result { return s.sustained(64, atMost(100_000)) }},
 	{"site", visiting, fresh, func(s *site) []result { return s.wholeSite(atMost(100_000)) }},
 	{"memory", storing, fresh, func(s *site) []result { return s.memory(*tokens) }},
 	{"unseen-64", verifying, alsoTLS, func(s *site) []result { return s.unseen(64, atMost(200_000)) }},

@@ -4,6 +4,8 @@ package compare
 
 import (
 	"fmt"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/keyquorum/keyquorum/client"
@@ -80,6 +82,54 @@ func (s *site) refreshing(callers, n int) []result {
 		_, err := s.refresh(&all[i%len(all)])
 		return err
 	})
+}
+
+// sustainedTurns is how many times longer the turns of the row sustained-64 are than others.
+const sustainedTurns = 15
+
+// sustained measures refreshes in turns so long that the nodes take snapshots, with their default settings.
+func (s *site) sustained(callers, n int) []result {
+	all := s.grow(n)[:n-n%callers]
+	defer s.refreshesWell(&all[0])
+	length := sustainedTurns * *turnTime
+	var snapshots int
+	var before []string
+	count := func() {
+		if before != nil {
+			snapshots += len(slices.DeleteFunc(s.snapshots(), func(dir string) bool { return slices.Contains(before, dir) }))
+		}
+		before = nil
+	}
+	our, their := s.byTurns(load{callers, unlimited, length}, func() call {
+		count()
+		before = append([]string{}, s.snapshots()...)
+		return func(i int) error {
+			_, err := s.refresh(&all[i%len(all)])
+			return err
+		}
+	}, func() call {
+		count()
+		return s.putAtLeader(len(all))
+	})
+	count()
+	if nodes := len(s.cluster.Nodes); snapshots < nodes && !*patient {
+		s.t.Fatalf("%d nodes took %d snapshots: the comparison needs longer turns", nodes, snapshots)
+	}
+	return []result{{
+		what: fmt.Sprintf("Refresh with snapshots, %s sessions, %s", grouped(n), callersText(callers)), peer: etcdPut,
+		ours: our, theirs: their,
+		note: fmt.Sprintf("The row with snapshots has turns of %s. In Keyquorum's turns, the nodes took %d snapshots in all.", length, snapshots),
+	}}
+}
+
+// snapshots returns the folders of all nodes' complete snapshots.
+func (s *site) snapshots() (all []string) {
+	for _, n := range s.cluster.Nodes {
+		dirs, err := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*[0-9]"))
+		check(s.t, err)
+		all = append(all, dirs...)
+	}
+	return all
 }
 
 // waking measures refreshes of dormant sessions, each of which needs a new key. The tokens outlast a turn, and both
