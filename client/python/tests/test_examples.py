@@ -71,6 +71,7 @@ def test_example(name, command, tmp_path, app_env):
     with example(name, tmp_path, app_env, command) as send:
         jar = Jar()
         assert send(jar, "/login", json.dumps({"name": "ada", "password": "wrong"}))[0] == 403
+        assert send(jar, "/login", json.dumps({"name": "ada"}))[0] in (403, 422)
         assert send(jar, "/")[0] == 401
         assert send(jar, "/login", json.dumps({"name": "ada", "password": "secret"}))[0] == 200
         assert json.loads(send(jar, "/")[1]) == {"hello": "ada"}

@@ -9,7 +9,7 @@ Keyquorum(app)
 
 @app.post("/login")
 def login():
-    return {"user": browser.login(check_password(request.json["name"], request.json["password"])).id}
+    return {"user": browser.login(check_password(request.json.get("name"), request.json.get("password"))).id}
 
 
 @app.get("/")
