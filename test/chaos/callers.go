@@ -88,11 +88,7 @@ func crashLoop(ctx context.Context, t target) (effect, error) {
 // crash lets a new gateway cache a token, kills the gateway, and logs the user out.
 func (t target) crash(ctx context.Context) error {
 	const user = "chaos/crash-loop"
-	var token string
-	err := despiteElections(ctx, func() (err error) {
-		token, err = logIn(ctx, t.run.app, user)
-		return err
-	})
+	token, err := logIn(ctx, t.run.app, user)
 	if err != nil {
 		return err
 	}
@@ -107,22 +103,8 @@ func (t target) crash(ctx context.Context) error {
 	}
 	killed := g.process.Process.Kill()
 	g.Close()
-	return errors.Join(killed, despiteElections(ctx, func() error {
-		_, err := t.run.app.Revoke(ctx, &v1.RevokeRequest{User: user})
-		return err
-	}))
-}
-
-// despiteElections repeats a call that finds no leader, or loses it, for as long as a cluster may take to recover. On a busy
-// machine, that happens without a fault.
-func despiteElections(ctx context.Context, call func() error) error {
-	for end := time.Now().Add(recoveredWithin); ; {
-		err := call()
-		leaderless := errors.Is(err, rpcclient.ErrUnavailable) || errors.Is(err, rpcclient.ErrOutcomeUnknown)
-		if !leaderless || time.Now().After(end) || pause(ctx, lookEvery) != nil {
-			return err
-		}
-	}
+	_, err = t.run.app.Revoke(ctx, &v1.RevokeRequest{User: user})
+	return errors.Join(killed, err)
 }
 
 func (r *run) unavailable(what string) {
