@@ -47,7 +47,7 @@ var binary = sync.OnceValues(func() (string, error) {
 	// The quick tests link the packages that go test has compiled already. The others use a static build, as users do.
 	path := filepath.Join(filepath.Dir(building.Name()), ByLevel("quick", "static", "static"), "keyquorum")
 	static := []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false"}
-	_, err = goCommand(ByLevel(nil, static, static), "build", "-o", path, "./cmd/keyquorum")
+	_, err = goCommand(ByLevel(nil, static, static), "build", "-ldflags=-w", "-o", path, "./cmd/keyquorum")
 	return path, errors.Join(err, noteSources())
 })
 

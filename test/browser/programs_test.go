@@ -46,7 +46,7 @@ func startDev(t *testing.T) (node, console string) {
 func buildExample(t *testing.T) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "webapp")
-	build := exec.CommandContext(t.Context(), "go", "build", "-C", testkit.Root(), "-o", program, "./docs/examples/webapp")
+	build := exec.CommandContext(t.Context(), "go", "build", "-C", testkit.Root(), "-ldflags=-w", "-o", program, "./docs/examples/webapp")
 	build.Stderr = t.Output()
 	must(t, build.Run())
 	return program

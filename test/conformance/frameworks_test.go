@@ -46,7 +46,7 @@ var fetchHandler = framework{"Fetch", node, "client/js/test/conformance/fetch.js
 func goProgram(t testing.TB, folder string) *exec.Cmd {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "app")
-	build := exec.CommandContext(t.Context(), "go", "build", "-C", testkit.Root(folder), "-o", program)
+	build := exec.CommandContext(t.Context(), "go", "build", "-C", testkit.Root(folder), "-ldflags=-w", "-o", program)
 	build.Stderr = t.Output()
 	must(t, build.Run())
 	return process.Command(program)

@@ -92,7 +92,7 @@ func build(t *testing.T) {
 		folders = append(folders, "./"+test[0])
 	}
 	slices.Sort(folders)
-	compile := "go test -c -vet off -overlay bin/_planted/overlay.json -o bin/_planted/ " + strings.Join(slices.Compact(folders), " ")
+	compile := "go test -c -vet off -ldflags -w -overlay bin/_planted/overlay.json -o bin/_planted/ " + strings.Join(slices.Compact(folders), " ")
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", "test/planted/overlay; "+compile)
 	cmd.Dir = testkit.Root()
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -151,10 +151,13 @@ func table(all []string, caught []catch) string {
 	return b.String()
 }
 
+// controls has, by folder and name, the run of each test without a fault. Many faults are found by the same test.
+var controls sync.Map
+
 // tested runs the test that finds a fault, with and without the fault.
 func tested(f, folder, name string) (c catch) {
 	run := func(planted string) string {
-		cmd := exec.Command(built(folder), "-test.run", "^"+name+"$", "-test.v")
+		cmd := exec.Command(built(folder), "-test.run", "^"+name+"$", "-test.v", "-test.failfast")
 		cmd.Dir, cmd.Env = testkit.Root(folder), append(os.Environ(), "KEYQUORUM_FAULT="+planted)
 		out, _ := cmd.CombinedOutput() // whether the test has failed is in the output
 		c.cpu += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
@@ -165,7 +168,8 @@ func tested(f, folder, name string) (c catch) {
 	} else {
 		c.err = errors.Join(c.err, errors.New(out))
 	}
-	if out := run(""); !strings.Contains(out, "--- PASS: "+name) {
+	sound, _ := controls.LoadOrStore([2]string{folder, name}, sync.OnceValue(func() string { return run("") }))
+	if out := sound.(func() string)(); !strings.Contains(out, "--- PASS: "+name) {
 		c.err = errors.Join(c.err, fmt.Errorf("without the fault:\n%s", out))
 	}
 	return c
