@@ -45,6 +45,11 @@ BUF       := $(TOOLS)/buf
 GOLANGCI  := $(TOOLS)/golangci-lint
 PLUGINS   := $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-connect-go
 
+# These targets only compile and analyse, which is quicker with more memory. No test may inherit the variables.
+compiling := api-breaking chaos-files compose-check cross fmt-check lint releases tools wasip1
+$(compiling): export GOGC := 400
+$(compiling): export GOMEMLIMIT := 4GiB
+
 ##@ Use
 
 .PHONY: help
