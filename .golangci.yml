@@ -13,12 +13,12 @@ issues:
   max-same-issues: 0
 
 formatters:
-  enable: [gofumpt, goimports]
+  enable: [gofumpt, gci]
   settings:
     gofumpt:
       module-path: github.com/keyquorum/keyquorum
-    goimports:
-      local-prefixes: [github.com/keyquorum/keyquorum]
+    gci:
+      sections: [standard, default, prefix(github.com/keyquorum/keyquorum)]
   exclusions:
     generated: strict
     # Unlike the linters, the formatters walk all folders. This one has build output: patched copies and earlier releases.
