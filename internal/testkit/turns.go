@@ -13,8 +13,8 @@ import (
 
 // RealTime runs the tests of a package that has nodes in real time, once no search is running. Call it from TestMain.
 func RealTime(m *testing.M) int {
-	// These tests mostly wait, so more of them fit side by side than there are processors. The quick ones need least.
-	// -parallel overrides this.
+	// These tests mostly wait, so more of them fit side by side than there are processors: most at the level quick,
+	// whose tests cause little load. -parallel overrides this.
 	if err := flag.Set("test.parallel", ByLevel("16", "6", "6")); err != nil {
 		panic(err)
 	}
