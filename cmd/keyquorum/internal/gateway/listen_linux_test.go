@@ -31,3 +31,23 @@ func TestConnectionsThatAProxyOpensEarlyTakeNoPlace(t *testing.T) {
 		}
 	}
 }
+
+// Go's listeners use Multipath TCP by default, and older kernels do not defer such connections.
+func TestThePortDeclinesMultipathTCP(t *testing.T) {
+	t.Parallel()
+	l, err := listenTCP(t.Context(), "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	var dialer net.Dialer
+	dialer.SetMultipathTCP(true)
+	conn, err := dialer.DialContext(t.Context(), "tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if used, err := conn.(*net.TCPConn).MultipathTCP(); used || err != nil {
+		t.Errorf("Multipath TCP: %v, %v", used, err)
+	}
+}
