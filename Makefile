@@ -174,7 +174,7 @@ unraced := $(addprefix ./test/,compat compose conformance docs e2e gateways life
 
 .PHONY: race
 race: ## Run the quick tests under the race detector; at the level deep, the full ones
-	CGO_ENABLED=1 KQ_TESTS=$(if $(deep),full,quick) $(GO) test -race -vet off -cpu 1 -parallel 1 -timeout 2h \
+	CGO_ENABLED=1 KQ_TESTS=$(if $(deep),full,quick) $(GO) test -race -vet off -p 3 -cpu 1 -parallel 1 -timeout 2h \
 	  $(if $(filter ./...,$(PKGS)),$(filter-out $(unraced),$(packages)),$(PKGS))
 
 .PHONY: fuzz
