@@ -10,6 +10,8 @@
 //     the entries that it carried and those before. So it can apply entries that the leader does not have. Here both ends lower the
 //     commit index (commit.go).
 //   - An InstallSnapshot that arrives late resets a follower to an older state. Here it is answered, but not installed (snapshot.go).
+//   - A snapshot also resets the configuration, although the log may keep a later one. Here a snapshot is not installed if the log has
+//     its last entry (snapshot.go).
 //   - Raft reads a snapshot from the connection on its main loop, and neither votes nor follows meanwhile. Here the snapshot is received
 //     beside the loop (incomingsnapshot.go).
 //   - A node that receives a snapshot while it takes an older one of itself can record the older one as its last (issue 248). It then

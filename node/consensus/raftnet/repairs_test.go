@@ -158,6 +158,43 @@ func TestLateSnapshotDuringAppend(t *testing.T) {
 	})
 }
 
+// After a restart, a follower does not know that its entries are committed. It gets a snapshot that ends before a change of members
+// which is in its log.
+func TestASnapshotUndoesNoLaterChangeOfMembers(t *testing.T) {
+	scenario := func(t *testing.T, repair bool, snapshotTerm uint64) (members int, applied string) {
+		net := memnet.New()
+		follower := start(t, net, repair)
+		leader := play(t, net, "n1", 3, repair)
+		withoutN3 := raft.EncodeConfiguration(raft.Configuration{Servers: cluster.Servers[:2]})
+		later := []*raft.Log{{Index: 4, Term: 2, Type: raft.LogConfiguration, Data: withoutN3}, entry(5, 2, "c")}
+		leader.append(founding, 1, entry(2, 2, "a"), entry(3, 2, "b"), later[0], later[1])
+
+		last := raft.Log{Index: 3, Term: snapshotTerm}
+		if resp := leader.mustInstall(last, "a b"); !resp.Success {
+			t.Errorf("answer to the snapshot: %+v", resp)
+		}
+		if snapshotTerm == 2 {
+			leader.append(last, 5, later...)
+		}
+		return len(follower.GetConfiguration().Configuration().Servers), follower.fsm.String()
+	}
+	inBubble(t, "repaired", func(t *testing.T) {
+		if members, applied := scenario(t, repaired, 2); members != 2 || applied != "a b c" {
+			t.Errorf("%d members, applied %q", members, applied)
+		}
+	})
+	inBubble(t, "a snapshot of another log is installed", func(t *testing.T) {
+		if members, applied := scenario(t, repaired, 3); members != 3 || applied != "a b" {
+			t.Errorf("%d members, applied %q", members, applied)
+		}
+	})
+	inBubble(t, "bare", func(t *testing.T) {
+		if members, _ := scenario(t, bare, 2); members != 3 {
+			t.Errorf("%d members: the library now keeps the later configuration, and the repair can be removed", members)
+		}
+	})
+}
+
 // A snapshot that is not installed is still a message from a leader, so Raft checks its term.
 func TestSnapshotTerms(t *testing.T) {
 	last := raft.Log{Index: 3, Term: 2}

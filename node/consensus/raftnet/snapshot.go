@@ -10,8 +10,8 @@ import (
 
 var errNotBound = errors.New("this node does not know yet what it has committed: send the snapshot again")
 
-// handleSnapshot receives a snapshot on another goroutine, if it has something that is not committed here yet. When it is complete, receive
-// passes it to Raft.
+// handleSnapshot receives a snapshot on another goroutine, if this node lacks something of it. When it is complete, install passes it
+// to Raft.
 func (t *Transport) handleSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	resp, wanted := t.judge(req)
 	t.running.Go(func() {
@@ -71,11 +71,19 @@ func (t *Transport) judge(req *raft.InstallSnapshotRequest) (resp raft.RPCRespon
 	case committed == nil:
 		err = errNotBound
 	case req.LastLogIndex > (*committed)():
-		wanted = true
+		wanted = !t.logHas(req.LastLogIndex, req.LastLogTerm)
 	default:
 		t.cfg.Logger.Info("snapshot not installed: all of it is committed here", "snapshot-index", req.LastLogIndex, "snapshot-term", req.Term)
 	}
 	return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: term, Success: follows}, Error: err}, wanted
+}
+
+// logHas reports whether the log has a snapshot's last entry, and thus all that the snapshot was made of. Raft would install it all the
+// same, go back to its configuration, and keep the later entries. A change of members among them would then never take effect here.
+func (t *Transport) logHas(index, term uint64) bool {
+	s := t.state.Load()
+	var own raft.Log
+	return s != nil && s.logs.GetLog(index, &own) == nil && own.Term == term
 }
 
 // announce passes a heartbeat from the sender of a snapshot to Raft. It returns Raft's term, and whether Raft follows that leader.
