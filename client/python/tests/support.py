@@ -15,9 +15,9 @@ ACCESS, REFRESH = "__Host-session", "__Host-refresh"
 
 
 def free_port(count=1):
-    """Return the first of some free ports, below those that the system gives to connections."""
+    """Return the first of some free ports: above those of test/e2e, and below those of outgoing connections."""
     while True:
-        first = random.randrange(10000, 30000)
+        first = random.randrange(30000, 32700)
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
             for port in range(first, first + count):
                 stack.enter_context(socket.socket()).bind(("127.0.0.1", port))
