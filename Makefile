@@ -165,8 +165,8 @@ computing-test: ## Run all packages that are bound by the processor: package tes
 	$(suite) $(if $(deep),-p 1) $(filter-out $(real_time),$(packages))
 
 .PHONY: real-time-test
-real-time-test: ## Run all packages that have nodes in real time, except those of compose-test and gateway-test
-	$(suite) -p 1 $(filter-out ./test/compose ./test/gateways,$(real_time))
+real-time-test: ## Run all packages that have nodes in real time, except those of compose-test, gateway-test and lifecycle
+	$(suite) -p 1 $(filter-out ./test/compose ./test/gateways ./test/lifecycle,$(real_time))
 
 # One processor for each test, as Go's detector crashes where two threads run timers of one synctest bubble:
 # https://go.dev/issue/78156. The detector does not see into other processes, and each search of a model is one goroutine.
