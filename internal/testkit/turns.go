@@ -64,6 +64,17 @@ func awaitTurn(own, other string) (*os.File, error) {
 	return lock(own, shared)
 }
 
+// Alone calls f once no other test process of this checkout is in a call of the same name.
+func Alone(t testing.TB, name string, f func()) {
+	t.Helper()
+	held, err := lock(name, exclusive)
+	if err != nil {
+		t.Fatalf("lock %s: %v", name, err)
+	}
+	defer held.Close()
+	f()
+}
+
 type lockMode bool
 
 const shared, exclusive lockMode = false, true

@@ -13,8 +13,10 @@ func Build(t testing.TB, name string) string {
 	t.Helper()
 	testkit.Program(t, "docker")
 	build := exec.CommandContext(t.Context(), "make", "-C", testkit.Root(), "image", "IMAGE="+name)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the image: %v\n%s", err, out)
-	}
+	testkit.Alone(t, "image", func() { // each build lays out bin/image anew
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("build the image: %v\n%s", err, out)
+		}
+	})
 	return name
 }
