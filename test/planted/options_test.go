@@ -161,6 +161,7 @@ var tests = map[string][2]string{
 	"silence-from-leading":       {"test/cluster", "TestANewLeaderDoesNotEndTheLeasesOfARestartedNode"},
 	"silence-of-this-term":       {"node/freshness", "TestASilenceIsReportedOnlyInItsTerm"},
 	"sleep-counts":               {"client", "TestALeaseEndsWhileTheMachineIsAsleep"},
+	"snapshot-undoes-members":    {"node/consensus/raftnet", "TestASnapshotUndoesNoLaterChangeOfMembers"},
 	"state-before-names":         {"node/leases", "TestAnAnswerIsAboutOneState"},
 	"unknown-is-any":             {"node/leases", "TestOnlyCallersWithAVerdictAreAsked"},
 	"verdicts-of-one-cluster":    {"client", "TestLateVerdictsAreNotKept"},

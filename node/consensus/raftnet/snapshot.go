@@ -70,10 +70,12 @@ func (t *Transport) judge(req *raft.InstallSnapshotRequest) (resp raft.RPCRespon
 	case err != nil || !follows:
 	case committed == nil:
 		err = errNotBound
-	case req.LastLogIndex > (*committed)():
-		wanted = !t.logHas(req.LastLogIndex, req.LastLogTerm)
-	default:
+	case req.LastLogIndex <= (*committed)():
 		t.cfg.Logger.Info("snapshot not installed: all of it is committed here", "snapshot-index", req.LastLogIndex, "snapshot-term", req.Term)
+	case t.logHas(req.LastLogIndex, req.LastLogTerm):
+		t.cfg.Logger.Info("snapshot not installed: all of it is in the log here", "snapshot-index", req.LastLogIndex, "snapshot-term", req.Term)
+	default:
+		wanted = true
 	}
 	return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: term, Success: follows}, Error: err}, wanted
 }
