@@ -40,18 +40,25 @@ func reserve(port int) bool {
 }
 
 // FreeAddress returns a HOST:PORT that is unused by TCP and UDP. No test that runs at the same time gets the same port.
-func FreeAddress(host string) string {
+func FreeAddress(host string) string { return net.JoinHostPort(host, freePorts(host, 1)) }
+
+// FreeStartPort returns the first of four such ports in a row on 127.0.0.1, as "keyquorum start --port" needs.
+func FreeStartPort() string { return freePorts("127.0.0.1", 4) }
+
+func freePorts(host string, count int) string {
 	ports.mu.Lock()
 	defer ports.mu.Unlock()
 	if ports.given == nil {
 		ports.given = make(map[int]bool)
 	}
 	for {
-		port := firstPort + rand.IntN(portCount)
-		address := net.JoinHostPort(host, fmt.Sprint(port))
-		if !ports.given[port] && reserve(port) && free(address) {
+		first := firstPort + rand.IntN(portCount-count+1)
+		port := first
+		for ; port < first+count && !ports.given[port] && reserve(port) && free(net.JoinHostPort(host, fmt.Sprint(port))); port++ {
 			ports.given[port] = true
-			return address
+		}
+		if port == first+count {
+			return fmt.Sprint(first)
 		}
 	}
 }

@@ -3,9 +3,6 @@
 package e2e_test
 
 import (
-	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -13,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/keyquorum/keyquorum/internal/testkit"
+	"github.com/keyquorum/keyquorum/test/e2e"
 )
 
 // These tests follow the guides to which the README sends a newcomer.
@@ -104,22 +102,9 @@ func TestTheDurableNodeWorks(t *testing.T) {
 	command := func(heading string) string {
 		return strings.ReplaceAll(strings.TrimSpace(o.command(heading)), "~/", o.dir+"/")
 	}
-	background(t, o.dir, fmt.Sprint(command("Start the node"), " --port ", fourFreePorts())).Await(t, "Keyquorum is ready")
+	background(t, o.dir, command("Start the node")+" --port "+e2e.FreeStartPort()).Await(t, "Keyquorum is ready")
 	o.logInToTheExample(command("Run the example application"))
 	background(t, o.dir, command("Log out from the console")).Await(t, `http://127\.0\.0\.1:\d+/`)
-}
-
-// fourFreePorts returns the first of four unused ports, above those of FreeAddress and below the system's own.
-func fourFreePorts() int {
-	first := 30_000 + rand.IntN(2_000)
-	for port := first; port < first+4; port++ {
-		listener, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
-		if err != nil {
-			return fourFreePorts()
-		}
-		listener.Close()
-	}
-	return first
 }
 
 func TestTheLocalClusterWorks(t *testing.T) {

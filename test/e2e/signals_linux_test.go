@@ -220,7 +220,7 @@ var longRunning = map[string]service{
 	"gateway": {"the gateway answers", listening("gateway", "--addr", "127.0.0.1:1"), false},
 	"start": {"is ready", func(t *testing.T, _ string) []string {
 		t.Helper()
-		return []string{"start", filepath.Join(t.TempDir(), "cluster"), "--port", fmt.Sprint(fourFreePorts())}
+		return []string{"start", filepath.Join(t.TempDir(), "cluster"), "--port", e2e.FreeStartPort()}
 	}, false},
 }
 

@@ -3,15 +3,12 @@ package lifecycle
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -34,25 +31,9 @@ const (
 	withOperatorFile = " --config cluster/operator/client.yaml"
 )
 
-var startSites atomic.Int32
-
-// newStartSite finds four free ports in a row, above those of e2e.FreeAddress and below the ephemeral range.
 func newStartSite(t *testing.T) *startSite {
 	t.Helper()
-	const blocks = 690
-	for range blocks {
-		first, free := 30_000+4*((os.Getpid()+int(startSites.Add(1)))%blocks), 0
-		for port := first; port < first+4; port++ {
-			if l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port)); err == nil && l.Close() == nil {
-				free++
-			}
-		}
-		if free == 4 {
-			return &startSite{t, t.TempDir(), strconv.Itoa(first)}
-		}
-	}
-	t.Fatal("no free ports")
-	return nil
+	return &startSite{t, t.TempDir(), e2e.FreeStartPort()}
 }
 
 func (s *startSite) check(err error) {
