@@ -17,14 +17,14 @@ import (
 )
 
 // Every durable step ends with a sync: one before a file gets its name, one after, and one or two for each write to the log.
-// The test runs alone, as its traced processes would starve the clusters of other tests.
+// Tracing takes much processor time, so the test runs alone in its package.
 func TestStartRecoversFromAKillAtEverySync(t *testing.T) {
 	testkit.Full(t)
 	syncs := newStartSite(t).killAtSync(0)
 	if t.Logf("the first run has %d syncs", syncs); syncs < 30 {
 		t.Fatal("the trace has missed some")
 	}
-	const lanes = 12 // most of the time, the nodes wait for an election
+	const lanes = 4 // more traced processes would starve the clusters of other packages
 	// Only the level deep kills at every sync. An odd step reaches both syncs of the pairs.
 	step := testkit.ByLevel(3, 3, 1)
 	var all sync.WaitGroup
