@@ -203,6 +203,7 @@ func TestAServiceCanWriteItsOwnRefusals(t *testing.T) {
 }
 
 func TestACachedCookieHidesNoOtherToken(t *testing.T) {
+	t.Parallel()
 	kq := clienttest.New(t).Client(client.Config{})
 	ada, bob := token(t, kq, "ada"), token(t, kq, "bob")
 	testkit.Await(t, "the cache", func() bool { return ignore(kq.Verify(t.Context(), ada)) == nil && kq.Stats().Hits > 0 })

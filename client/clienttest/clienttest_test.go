@@ -50,6 +50,7 @@ func TestAClusterWorksWhileANodeIsStopped(t *testing.T) {
 }
 
 func TestEvenNumbersOfNodesWork(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.NewCluster(t, 2)
 	kq := cluster.Client(client.Config{})
 	token := issue(t, kq, "alice")
@@ -74,6 +75,7 @@ func TestNoGoroutineIsLeft(t *testing.T) {
 }
 
 func TestAClusterHasItsSettings(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.NewWith(t, clienttest.Settings{
 		MinTTL: time.Minute, DefaultTTL: 48 * time.Hour, Strict: true, NoLeases: true, MaxStaleness: 3 * time.Second,
 	})

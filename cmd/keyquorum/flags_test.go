@@ -75,6 +75,7 @@ func (f modelFlag) read(env map[string]string, values ...string) (value, message
 }
 
 func TestNoRepeatedFlagLosesAValueSilently(t *testing.T) {
+	t.Parallel()
 	eachFlag(t, func(t *testing.T, f modelFlag) {
 		a, b := f.samples()
 		want := b.parsed
@@ -92,6 +93,7 @@ func TestNoRepeatedFlagLosesAValueSilently(t *testing.T) {
 }
 
 func TestEveryVariableAndKeyTakesEffectOrIsNamed(t *testing.T) {
+	t.Parallel()
 	eachFlag(t, func(t *testing.T, f modelFlag) {
 		a, b := f.samples()
 		key := strings.ReplaceAll(f.Name, "-", "_")

@@ -153,6 +153,7 @@ func (c *checker) checkAll(t *testing.T, all []quotation, least int) {
 }
 
 func TestEveryCommandInTheManualParses(t *testing.T) {
+	t.Parallel()
 	var all []quotation
 	for _, page := range testkit.Pages(t) {
 		all = append(all, quotationsOfPage(page)...)
@@ -169,6 +170,7 @@ var (
 // Help texts, error messages, the console's pages and alerts put the commands that they suggest in quotes.
 // This also covers the examples of the old commands, which name their replacements.
 func TestEveryCommandThatAMessageSuggestsParses(t *testing.T) {
+	t.Parallel()
 	var all []quotation
 	for _, file := range testkit.Files(t) {
 		if strings.HasPrefix(file, "test/") || strings.HasSuffix(file, "_test.go") ||

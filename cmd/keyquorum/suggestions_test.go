@@ -36,6 +36,7 @@ func TestAGuessedCommandGetsTheRightOne(t *testing.T) {
 
 // A guess that became a command, or that two rows have, would never get its suggestion.
 func TestEverySuggestionCanBeReached(t *testing.T) {
+	t.Parallel()
 	for guesses, advice := range new(commands).Suggestions() {
 		for guess := range strings.SplitSeq(guesses, ", ") {
 			wants(t, new(shell).parse(new(commands), strings.Fields(guess+" a b")...), advice)
