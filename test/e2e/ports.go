@@ -53,14 +53,23 @@ func freePorts(host string, count int) string {
 	}
 	for {
 		first := firstPort + rand.IntN(portCount-count+1)
-		port := first
-		for ; port < first+count && !ports.given[port] && reserve(port) && free(net.JoinHostPort(host, fmt.Sprint(port))); port++ {
-			ports.given[port] = true
+		taken := 0
+		for taken < count && take(host, first+taken) {
+			taken++
 		}
-		if port == first+count {
+		if taken == count {
 			return fmt.Sprint(first)
 		}
 	}
+}
+
+// take reserves a port for this process, and reports whether it was unused. The caller holds ports.mu.
+func take(host string, port int) bool {
+	if ports.given[port] || !reserve(port) || !free(net.JoinHostPort(host, fmt.Sprint(port))) {
+		return false
+	}
+	ports.given[port] = true
+	return true
 }
 
 func free(address string) bool {
