@@ -83,8 +83,11 @@ func callAs[Res, Req any](ctx context.Context, c *Client, op operation, req *Req
 	var unknown []*Error // has an earlier failure that may have had an effect
 	for {
 		res, failed := tryNodes[Res](ctx, c, op, deadline, req)
-		if failed == nil {
+		if res != nil {
 			return res, nil
+		}
+		if len(failed) == 0 {
+			failed = append(failed, noNode(op.Name))
 		}
 		err := combine(append(unknown, failed...), op.Resend)
 		if !c.awaitRestart(ctx, &p, op, deadline, failed) {
@@ -97,7 +100,7 @@ func callAs[Res, Req any](ctx context.Context, c *Client, op operation, req *Req
 }
 
 // tryNodes sends a request to one node after another, until one answers, or it is not safe or not useful to continue.
-// It returns the answer, or else the errors.
+// It returns the answer, or else the errors of its attempts: none if there was no node to ask.
 func tryNodes[Res, Req any](ctx context.Context, c *Client, op operation, deadline time.Time, req *Req) (*Res, []*Error) {
 	lane := c.lanes[op.kind]
 	held, unadmitted := c.admit(ctx, op.kind, deadline)
@@ -135,6 +138,10 @@ func tryNodes[Res, Req any](ctx context.Context, c *Client, op operation, deadli
 		}
 	}
 	return nil, failed
+}
+
+func noNode(op string) *Error {
+	return &Error{Op: op, Message: "no node is available", kind: ErrUnavailable, unsent: true}
 }
 
 // deadline returns when the call has to be over; zero for no limit.

@@ -24,11 +24,12 @@ func newRoster(tiers ...[]*node) *roster {
 // silent ones, and usable nodes before ejected ones. With skipSilent it never returns a silent node. preferred can be nil.
 func (r *roster) pick(k kind, tried []*node, skipSilent bool, preferred *node) *node {
 	now := time.Now()
-	for _, silent := range []bool{false, true} {
-		if silent && skipSilent {
+	for _, alsoSilent := range []bool{false, true} {
+		if alsoSilent && skipSilent {
 			break
 		}
-		skip := func(n *node) bool { return n.silent(now) != silent || slices.Contains(tried, n) }
+		// The second pass takes any node, as one that was silent in the first can have answered since.
+		skip := func(n *node) bool { return !alsoSilent && n.silent(now) || slices.Contains(tried, n) }
 		for _, tier := range r.tiers {
 			if n := choose(tier, k, now, skip, preferred); n != nil {
 				return n

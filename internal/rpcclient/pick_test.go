@@ -1,9 +1,14 @@
 package rpcclient
 
 import (
+	"errors"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // serve makes a node take some time for calls that begin together.
@@ -14,6 +19,41 @@ func (h *health) serve(calls int, k kind, o outcome, took time.Duration) {
 	time.Sleep(took)
 	for range calls {
 		h.end(k, o, took)
+	}
+}
+
+// The node changes between silent and responsive while it is being picked, as when an answer arrives after a timeout.
+func TestANodeIsPickedWhileItsHealthChanges(t *testing.T) {
+	only := new(node)
+	nodes := newRoster([]*node{only})
+	var changes sync.WaitGroup
+	var done atomic.Bool
+	defer changes.Wait()
+	defer done.Store(true)
+	changes.Go(func() {
+		for !done.Load() {
+			for _, o := range []outcome{unanswered, healthy} {
+				only.beginAnyway()
+				only.end(write, o, 0)
+			}
+		}
+	})
+	for i := range 100_000 {
+		if nodes.pick(write, nil, false, nil) == nil {
+			t.Fatalf("pick %d found no node", i)
+		}
+	}
+}
+
+func TestACallThatAskedNoNodeFails(t *testing.T) {
+	c, err := New([]string{"127.0.0.1:1"}, WithoutDiscovery())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	c.roster.Store(newRoster(nil))
+	if res, err := c.Revoke(t.Context(), &v1.RevokeRequest{User: "ada"}); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("%v, %v; want %v", res, err, ErrUnavailable)
 	}
 }
 

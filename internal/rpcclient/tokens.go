@@ -73,7 +73,7 @@ func (c *Client) Follow(ctx context.Context, last string, req *v1.FollowRequest)
 	if i := slices.IndexFunc(r.all, func(n *node) bool { return n.address == last }); i >= 0 && r.all[i].begin(time.Now()) {
 		n = r.all[i]
 	} else if n = c.pickToFollow(r); n == nil {
-		return nil, "", &Error{Op: "Follow", Message: "no node is available", kind: ErrUnavailable, unsent: true}
+		return nil, "", noNode("Follow")
 	}
 	n.held.Add(1)
 	defer n.held.Add(-1)
