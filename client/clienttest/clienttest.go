@@ -81,9 +81,9 @@ func (c *Cluster) must(what string, err error) {
 	}
 }
 
-// ready reports whether all running nodes are ready.
+// ready reports whether all running nodes are ready for writes too.
 func (c *Cluster) ready() bool {
-	return !slices.ContainsFunc(c.running(), func(m *member) bool { return m.node.Ready() != nil })
+	return !slices.ContainsFunc(c.running(), func(m *member) bool { return !m.ready(c.t.Context()) })
 }
 
 func (c *Cluster) running() []*member {
@@ -136,7 +136,7 @@ func (c *Cluster) Start(i int) {
 	}
 	c.must("start "+m.Name, m.listen())
 	c.must("start "+m.Name, m.start(c.keyring, c.clock))
-	c.await(m.Name+" to be ready", func() bool { return m.node.Ready() == nil && c.agreed() })
+	c.await(m.Name+" to be ready", func() bool { return m.ready(c.t.Context()) && c.agreed() })
 }
 
 // agreed reports whether all running nodes have the same state.

@@ -2,6 +2,7 @@ package clienttest_test
 
 import (
 	"errors"
+	"net/http"
 	"runtime"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/rpcclient"
 	"github.com/keyquorum/keyquorum/internal/testkit"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
+	"github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1/keyquorumv1connect"
 )
 
 func issue(t *testing.T, kq *client.Client, user string) string {
@@ -89,6 +91,20 @@ func TestAClusterHasItsSettings(t *testing.T) {
 	if s.GetMinTtl().AsDuration() != time.Minute || s.GetDefaultTtl().AsDuration() != 48*time.Hour ||
 		s.GetMode().String() != "STRICT" || s.GetLeases() || s.GetMaxStaleness().AsDuration() != 3*time.Second {
 		t.Errorf("%v, %v", s, err)
+	}
+}
+
+// A node that has lost the time is still ready to verify, but refuses writes. This client does not retry.
+func TestAdvanceReturnsWhenTheNodesTakeWrites(t *testing.T) {
+	testkit.Full(t)
+	t.Parallel()
+	cluster := clienttest.NewWith(t, clienttest.Settings{MaxStaleness: 2 * time.Second}) // ticks come sooner than the time
+	tokens := keyquorumv1connect.NewTokenServiceClient(http.DefaultClient, "http://"+cluster.Addrs()[0])
+	for range 2 { // the second follows a measurement, with no dated entry in between
+		cluster.Advance(time.Minute)
+	}
+	if _, err := tokens.Issue(t.Context(), &v1.IssueRequest{User: "ada"}); err != nil {
+		t.Error(err)
 	}
 }
 

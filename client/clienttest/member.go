@@ -2,6 +2,7 @@ package clienttest
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/keyquorum/keyquorum/internal/server/memnode"
 	"github.com/keyquorum/keyquorum/node"
 	"github.com/keyquorum/keyquorum/node/timing"
+	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
 )
 
 // quick makes elections fast, but leaves a busy machine time to send heartbeats. Its Drain avoids waiting a second for HTTP/2 connections
@@ -92,6 +94,12 @@ func (m *member) start(keyring *seal.Keyring, clock *memnode.Clock) error {
 }
 
 func (m *member) running() bool { return m.quit != nil }
+
+// ready reports whether the node is ready and knows the time. Verifying needs only the time that it last knew.
+func (m *member) ready(ctx context.Context) bool {
+	status, err := m.node.Services.Cluster.Status(ctx, &v1.StatusRequest{})
+	return err == nil && status.GetReady() && status.GetClock().GetKnown()
+}
 
 // stop stops the node, if it runs.
 func (m *member) stop() (err error) {
