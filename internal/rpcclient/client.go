@@ -60,6 +60,8 @@ type Client struct {
 	lanes      [kindCount]*lane
 	// claimsTurns keeps the SetClaims of one user from filling the lane of revocations.
 	claimsTurns pace.Turns[string]
+	// hasOrders is set once the cluster has given out an order number.
+	hasOrders atomic.Bool
 	// These keep made-up tokens, and those over their budget, out of the lanes.
 	readTrust, writeTrust trust
 	screener              screener

@@ -93,7 +93,7 @@ func (c *Client) loginInOrder(ctx context.Context, req *v1.LoginRequest) (*v1.Lo
 			unknown = err
 		}
 		if hasConflict(err) {
-			order, err = orderFor(ctx, op, c.NextForLogin)
+			order, err = orderFor(ctx, c, op, c.NextForLogin)
 		}
 		if err != nil {
 			return nil, cmp.Or(unknown, err)

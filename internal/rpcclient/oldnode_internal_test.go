@@ -15,7 +15,8 @@ func TestANodeThatShutsDownDoesNotHideThatTheOthersAreOld(t *testing.T) {
 		attempts []*Error
 		goesOn   bool
 	}{"mixed": {[]*Error{stopping, old}, true}, "no old node": {[]*Error{stopping}, false}} {
-		_, err := orderFor(t.Context(), operationOf(new(v1.SetClaimsRequest)), func(context.Context) (*v1.OrderServiceNextResponse, error) {
+		op := operationOf(new(v1.SetClaimsRequest))
+		_, err := orderFor(t.Context(), new(Client), op, func(context.Context) (*v1.OrderServiceNextResponse, error) {
 			return nil, combine(c.attempts, rpcspec.Repeatable)
 		})
 		if (err == nil) != c.goesOn {

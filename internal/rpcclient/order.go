@@ -21,16 +21,21 @@ func (c *Client) NextForLogin(ctx context.Context) (*v1.NextForLoginResponse, er
 }
 
 // orderFor returns a new order number for a call of op, under whose name it fails. The number is 0 while the cluster's
-// format has none.
-func orderFor[Res interface{ GetOrder() uint64 }](ctx context.Context, op operation, next func(context.Context) (Res, error)) (uint64, error) {
+// format has none. A cluster that has given out a number has no old nodes, so a 404 then comes from a proxy.
+func orderFor[Res interface{ GetOrder() uint64 }](
+	ctx context.Context, c *Client, op operation, next func(context.Context) (Res, error),
+) (uint64, error) {
 	res, err := next(ctx)
 	if e, ok := errors.AsType[*Error](err); ok {
-		if metOldNode(e) || e.kind == ErrFailedPrecondition { // its only precondition
+		if metOldNode(e) && !c.hasOrders.Load() || e.kind == ErrFailedPrecondition { // its only precondition
 			return 0, nil
 		}
 		renamed := *e
 		renamed.Op = op.Name
 		return 0, &renamed
+	}
+	if err == nil {
+		c.hasOrders.Store(true)
 	}
 	return res.GetOrder(), err
 }
@@ -65,7 +70,7 @@ func callInOrder[Res, Req any, P orderedRequest[Req]](ctx context.Context, c *Cl
 		var cancel context.CancelFunc
 		ctx, cancel = c.within(ctx, op)
 		defer cancel()
-		order, err := orderFor(ctx, op, c.NextOrder)
+		order, err := orderFor(ctx, c, op, c.NextOrder)
 		if err != nil {
 			return nil, err
 		}
