@@ -81,7 +81,7 @@ func (c *Cluster) must(what string, err error) {
 	}
 }
 
-// ready reports whether all running nodes are ready for writes too.
+// ready reports whether all running nodes are ready and know the time.
 func (c *Cluster) ready() bool {
 	return !slices.ContainsFunc(c.running(), func(m *member) bool { return !m.ready(c.t.Context()) })
 }

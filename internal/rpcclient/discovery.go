@@ -238,13 +238,13 @@ func (c *Client) use(m *membership) {
 	c.rostering.Lock()
 	defer c.rostering.Unlock()
 	seeds := *c.seeds.Load()
-	unreached := func(n *node) bool { return !slices.Contains(seeds, n) && !n.reached() }
-	others := slices.DeleteFunc(slices.Clone(seeds), func(n *node) bool { return slices.Contains(m.addresses, n.address) })
+	unreached := slices.DeleteFunc(slices.Concat(m.near, m.far), func(n *node) bool { return slices.Contains(seeds, n) || n.reached() })
+	near, far := without(m.near, unreached), without(m.far, unreached)
 	if m.clusterID != "" {
 		c.clusterID.CompareAndSwap(nil, &m.clusterID)
 	}
-	r := newRoster(slices.DeleteFunc(slices.Clone(m.near), unreached), slices.DeleteFunc(slices.Clone(m.far), unreached), others)
-	r.unreached = slices.DeleteFunc(slices.Concat(m.near, m.far), func(n *node) bool { return !unreached(n) })
+	r := newRoster(near, far, without(seeds, slices.Concat(near, far)))
+	r.unreached = unreached
 	c.roster.Store(r)
 	c.leader.Store(m.leader)
 	for _, n := range r.unreached {

@@ -1,7 +1,10 @@
 package rpcclient
 
 import (
+	"context"
 	"errors"
+	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -54,6 +57,22 @@ func TestACallThatAskedNoNodeFails(t *testing.T) {
 	c.roster.Store(newRoster(nil))
 	if res, err := c.Revoke(t.Context(), &v1.RevokeRequest{User: "ada"}); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("%v, %v; want %v", res, err, ErrUnavailable)
+	}
+}
+
+func TestNewAddressesDuringALookUpLeaveANodeToAsk(t *testing.T) {
+	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
+	c, err := New([]string{"balancer"}, WithoutDiscovery(), WithDialer(refuse))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	found := c.membership(c.roster.Load().all[0], &v1.MembersResponse{Members: []*v1.Member{{RpcAddress: "n1:7400", Role: v1.Member_VOTER}}})
+	if err := c.SetAddresses([]string{"n1"}); err != nil {
+		t.Fatal(err)
+	}
+	if c.use(found); !slices.Equal(c.Addresses(), []string{"http://n1:7400"}) {
+		t.Errorf("the addresses are %v", c.Addresses())
 	}
 }
 

@@ -43,6 +43,9 @@ func (c *Client) knownNodes() map[string]*node {
 	return known
 }
 
+// without compares addresses, since SetAddresses and a look-up that overlap can each make a node for the same one.
 func without(nodes, others []*node) []*node {
-	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return slices.Contains(others, n) })
+	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool {
+		return slices.ContainsFunc(others, func(other *node) bool { return other.address == n.address })
+	})
 }
