@@ -18,7 +18,6 @@ package rpcclient
 import (
 	"context"
 	"errors"
-	"net/http"
 	"sync"
 	"sync/atomic"
 
@@ -35,7 +34,7 @@ type Client struct {
 	// seeds are the nodes at the given addresses, in that order.
 	seeds   atomic.Pointer[[]*node]
 	options []connect.ClientOption
-	http    *http.Client
+	http    httpClient
 	// closeIdle closes the idle connections.
 	closeIdle func()
 	token     *apiToken     // nil if there is none

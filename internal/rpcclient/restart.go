@@ -2,10 +2,10 @@ package rpcclient
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
-	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -140,8 +140,8 @@ func (e *Error) shuttingDown() bool {
 // mayPass is false for errors that do not end with a restart: those of limits, of wrong certificates, and of an address
 // that belongs to something else.
 func (e *Error) mayPass() bool {
-	return e.Node != "" && !e.rateLimited() && !e.notFromNode() &&
-		!errors.As(e, new(*certs.HandshakeError)) && !errors.Is(e, errOtherCluster)
+	return e.Node != "" && !e.rateLimited() && !e.notFromNode() && !errors.Is(e, errOtherCluster) &&
+		!errors.As(e, new(*certs.HandshakeError)) && !errors.As(e, new(*tls.CertificateVerificationError))
 }
 
 // disconnected reports whether a connection could not be made, or broke.
@@ -153,5 +153,5 @@ func (e *Error) disconnected() bool {
 		return true
 	}
 	return !e.timedOut() && !errors.Is(e, context.Canceled) &&
-		(errors.As(e, new(*url.Error)) || errors.Is(e, io.ErrUnexpectedEOF) || errors.Is(e, errStreamEnded))
+		(errors.As(e, new(noResponseError)) || errors.Is(e, io.ErrUnexpectedEOF) || errors.Is(e, errStreamEnded))
 }

@@ -374,3 +374,53 @@ func TestOptionsThatContradictTLSAreReported(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// net/http has no exported type for this error, nor for several others of a connection that breaks.
+func TestACallWaitsForANodeThatEndsAfterItsGOAWAY(t *testing.T) {
+	withNodes(t, 1, func(t *testing.T, f *testCluster) {
+		var held atomic.Bool
+		f.intercept = func(_ http.ResponseWriter, r *http.Request) bool {
+			if !strings.HasSuffix(r.URL.Path, "Revoke") || held.Swap(true) {
+				return false
+			}
+			<-r.Context().Done()
+			return true
+		}
+		ca, n := newCA(t), f.nodes[0]
+		f.secure(ca, certs.Anyone)
+		c := f.own(rpcclient.WithTLS(certFiles(t, nil, ca)))
+		verify(t, c)
+		var all sync.WaitGroup
+		defer all.Wait()
+		all.Go(func() {
+			if err := methods["Revoke"](t.Context(), c); err != nil {
+				t.Error(err)
+			}
+		})
+		rest(100 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if n.server.Shutdown(ctx) == nil {
+			t.Error("the node has not held the call")
+		}
+		_ = n.server.Close()
+		rest(3 * time.Second)
+		n.start()
+	})
+}
+
+func TestNoCallWaitsForACertificateThatTheSystemDoesNotTrust(t *testing.T) {
+	withNodes(t, 2, func(t *testing.T, f *testCluster) {
+		ca := newCA(t)
+		f.nodes[1].restart(serverTLS(t, certFiles(t, nodeLeaf(t, ca, "n2", 0), ca), certs.Anyone))
+		f.setMembers(f.nodes[0])
+		c, err := rpcclient.New([]string{"http://n1:7400", "https://n2:7400"}, rpcclient.WithDialer(f.net.Dialer("app")))
+		must(t, err)
+		defer c.Close()
+		verify(t, c)
+		f.nodes[0].kill()
+		if took, err := timed(t.Context(), c, "Verify"); took > time.Second || err == nil || !strings.Contains(err.Error(), "x509") {
+			t.Errorf("after %v: %v", took, err)
+		}
+	})
+}
