@@ -8,7 +8,7 @@ func (d *draft) entry(position uint64, e Entry) []Result {
 	d.position = position
 	d.timed = !e.Time.IsZero() && d.now-e.Time.UnixMilli() <= MaxAhead.Milliseconds()
 	if d.timed {
-		d.now = max(d.now, e.Time.UnixMilli())
+		d.now, d.dated = max(d.now, e.Time.UnixMilli()), position
 	}
 	results := make([]Result, len(e.Commands))
 	ticks, recorded := false, len(d.trail.entries)

@@ -17,8 +17,9 @@ type draft struct {
 	changed  bool
 	// trail has the audit records of the changes.
 	trail trail
-	// timed reports whether the present entry has a time.
+	// timed reports whether the present entry has a time. dated is the position of the last one that had.
 	timed bool
+	dated uint64
 	// digests has the digest after each entry with a Tick.
 	digests []digestAt
 	// allEnded is the position of the last entry that may have ended any key. ended has the keys that ended early since.
@@ -30,7 +31,7 @@ type draft struct {
 
 func edit(v *View, keepTrail bool) *draft {
 	d := &draft{
-		head: v.head, totals: v.totals, sum: sessionSum{total: v.sum}, trail: trail{keep: keepTrail},
+		head: v.head, totals: v.totals, dated: v.dated, sum: sessionSum{total: v.sum}, trail: trail{keep: keepTrail},
 		sessions: v.sessions.Edit(), details: v.details.Edit(), marks: v.marks.Edit(),
 	}
 	d.sealed = maps.Clone(v.sealed)
@@ -40,7 +41,7 @@ func edit(v *View, keepTrail bool) *draft {
 // finish returns the View. The draft must not be used afterwards.
 func (d *draft) finish() *View {
 	return &View{
-		head: d.head, totals: d.totals, sum: d.sum.total,
+		head: d.head, totals: d.totals, dated: d.dated, sum: d.sum.total,
 		sessions: d.sessions.Tree(), details: d.details.Tree(), marks: d.marks.Tree(),
 	}
 }

@@ -22,6 +22,8 @@ type View struct {
 	marks cowtree.Tree[string, string]
 	// sum is the sessionSum of all sessions and details.
 	sum uint64
+	// dated is not replicated: see Dated.
+	dated uint64
 }
 
 // totals follow from the trees, and are kept up to date with each change.
@@ -77,6 +79,10 @@ func (v *View) Revision() uint64 { return v.revision }
 
 // Time returns the latest time in an applied entry; the zero time if there is none. Only SetTime sets it back.
 func (v *View) Time() time.Time { return millis(v.now) }
+
+// Dated returns the position of the last applied entry that had a time, also if that did not move the log's time. Snapshots do not
+// have it, so it is 0 after a Restore.
+func (v *View) Dated() uint64 { return v.dated }
 
 // AuditHead returns the head of the audit chain. It is the same on every node at the same position.
 func (v *View) AuditHead() audit.Head { return v.audited }

@@ -156,6 +156,7 @@ func (n *Node) build() {
 		Self: n.cfg.ID, Wall: n.cfg.Wall, Mono: n.cfg.Mono, Voters: n.raft.Voters, Measure: n.measureClock, Logger: n.log,
 		Plausible: func(t time.Time) bool { return n.checkFresh() == nil && n.fsm.View().Time().Sub(t) <= fsm.MaxAhead },
 		LogTime:   func() time.Time { return n.fsm.View().Time() },
+		Dated:     func() uint64 { return n.fsm.View().Dated() },
 	})
 	n.buildFreshness()
 	leader := &rpc.Leader{

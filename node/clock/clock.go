@@ -46,6 +46,9 @@ type Config struct {
 	Plausible func(t time.Time) bool
 	// LogTime returns the log's time, which moves back only if it is set back; nil for none.
 	LogTime func() time.Time
+	// Dated returns the position of the last entry with a time; nil for none. While the clocks catch up with the log's time, it shows
+	// that entries are dated again.
+	Dated func() uint64
 
 	// Interval is the time between two rounds of measurements; DefaultInterval if zero.
 	Interval time.Duration
@@ -77,6 +80,9 @@ func (c Config) withDefaults() Config {
 	if c.LogTime == nil {
 		c.LogTime = func() time.Time { return time.Time{} }
 	}
+	if c.Dated == nil {
+		c.Dated = func() uint64 { return 0 }
+	}
 	c.Interval = cmp.Or(c.Interval, DefaultInterval)
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
 	c.MaxAge = cmp.Or(c.MaxAge, DefaultMaxAge)
@@ -99,12 +105,20 @@ type known struct {
 	base  time.Time     // the cluster's time when the monotonic clock was zero
 	until time.Duration // the monotonic clock at the moment when base expires
 	bases map[string]time.Time
-	log   time.Time // the log's time then
+	log   logState // at that round
 
 	since     time.Duration // the monotonic clock when the time became known, or last jumped
 	carried   time.Time     // see Carried, at the zero of the monotonic clock
 	confirmed bool          // see Confirmed
 }
+
+// logState is what Config.LogTime and Config.Dated have returned.
+type logState struct {
+	time  time.Time
+	dated uint64
+}
+
+func (c *Clock) readLog() logState { return logState{dated: c.cfg.Dated(), time: c.cfg.LogTime()} }
 
 // New returns a clock that does not know the time until Run is called.
 func New(cfg Config) *Clock {
@@ -137,20 +151,17 @@ func (c *Clock) Last() (t time.Time, ever bool) {
 		return time.Time{}, false
 	}
 	mono := c.cfg.Mono() // once, as it can be a system call
-	if c.refuted(k, mono) {
+	if mono > k.until && c.refuted(k, mono, c.readLog()) {
 		return time.Time{}, false
 	}
 	return k.base.Add(mono), true
 }
 
 // refuted reports whether the log shows that the clocks were wrong when this node last measured them: its time was set back since, or a
-// new entry is dated much earlier. now is the monotonic clock.
-func (c *Clock) refuted(k *known, now time.Duration) bool {
-	if now <= k.until {
-		return false
-	}
-	log := c.cfg.LogTime()
-	return log.Before(k.log) || log.After(k.log) && k.base.Add(now).Sub(log) > c.cfg.MaxAge && c.cfg.Plausible(log)
+// new entry is dated much earlier. now is the monotonic clock, and after k.until.
+func (c *Clock) refuted(k *known, now time.Duration, log logState) bool {
+	newEntry := log.time.After(k.log.time) || log.dated > k.log.dated
+	return log.time.Before(k.log.time) || newEntry && k.base.Add(now).Sub(log.time) > c.cfg.MaxAge && c.cfg.Plausible(log.time)
 }
 
 // drift divides a measured duration to give its largest error: a clock that is 10% slow shows 9 of 10 seconds.

@@ -172,19 +172,19 @@ func (r *rounds) publish() {
 	if last != nil && len(r.unheard) > 0 {
 		return
 	}
-	switch {
+	switch log := r.readLog(); { // once, so that no entry is noted without being checked
 	case last == nil:
-	case r.refuted(last, now):
+	case now > last.until && r.refuted(last, now, log):
 		r.known.Store(nil)
 	default:
-		r.known.Store(&known{base: last.base, until: min(last.until, now-1), bases: bases, log: r.cfg.LogTime(), carried: last.carried})
+		r.known.Store(&known{base: last.base, until: min(last.until, now-1), bases: bases, log: log, carried: last.carried})
 	}
 	r.report.unknown(now, len(samples), len(r.voters))
 }
 
 // next returns what is known after last, which can be nil, when a majority agrees.
 func (r *rounds) next(last *known, est Estimate, bases map[string]time.Time, now time.Duration) *known {
-	k := &known{base: est.Base, until: est.Until, bases: bases, log: r.cfg.LogTime(), since: now}
+	k := &known{base: est.Base, until: est.Until, bases: bases, log: r.readLog(), since: now}
 	if last != nil && now <= last.until && est.Base.Sub(last.base).Abs() <= 2*r.cfg.Agreement {
 		k.since = last.since
 	}

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/keyquorum/keyquorum/fsm"
 	"github.com/keyquorum/keyquorum/internal/fault"
 	"github.com/keyquorum/keyquorum/node/access"
 	v1 "github.com/keyquorum/keyquorum/rpc/gen/keyquorum/v1"
@@ -248,10 +247,7 @@ func TestAnExpiredAPITokenMakesNoOtherWhileTheClocksAreBehind(t *testing.T) {
 // While the clocks are ahead, a follower loses the other followers, but not the leader. It must not judge by the wrong time later: neither
 // after the log's time was set back, nor after the clocks have caught up with it.
 func TestANodeForgetsATimeThatTheLogContradicts(t *testing.T) {
-	for ahead, pause := range map[time.Duration]time.Duration{
-		24 * time.Hour:   0,
-		50 * time.Second: fsm.MaxAhead, // for so long, tokens are issued already, but the log's time stands still
-	} {
+	for _, ahead := range []time.Duration{24 * time.Hour, 50 * time.Second} {
 		in(t, func(t *testing.T) {
 			var clocks wrongClocks
 			c := cluster.New(t, 5, cluster.Options{Wall: clocks.wall})
@@ -267,8 +263,7 @@ func TestANodeForgetsATimeThatTheLogContradicts(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			clocks.mend()
 			time.Sleep(2 * time.Second)
-			awaitIssue(t, c)
-			time.Sleep(pause)
+			awaitIssue(t, c) // after 50 s, that is fsm.MaxAhead before the log's time moves again
 			token := c.Leader().MustIssue(t, "bob", 20*time.Second)
 			res, err := alone.Verify(t.Context(), token) // it may refuse to judge
 			if err == nil && !res.GetValid() {
