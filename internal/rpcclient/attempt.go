@@ -67,8 +67,9 @@ func send[Req, Res any](ctx context.Context, c *Client, op operation, n *node, r
 	}
 	var handshake *certs.HandshakeError
 	e.unsent = !sent.Load() || errors.As(err, &handshake)
-	if e.kind == ErrCanceled && e.RequestID == "" && ctx.Err() == nil {
-		e.kind = ErrUnavailable // connect reports a connection that was reset as canceled
+	// connect reports a connection that was reset as canceled, and one that ends within the response as unknown.
+	if e.RequestID == "" && (e.kind == ErrCanceled && ctx.Err() == nil || e.kind == ErrInternal && e.connectionEnded()) {
+		e.kind = ErrUnavailable
 	}
 	if !e.unsent && unreadable(err) {
 		e.kind, e.Message = ErrInternal, "the answer cannot be read, or is too long: is there a Keyquorum node at this address?"

@@ -18,6 +18,7 @@ package rpcclient
 import (
 	"context"
 	"errors"
+	"net/http"
 	"sync"
 	"sync/atomic"
 
@@ -34,7 +35,7 @@ type Client struct {
 	// seeds are the nodes at the given addresses, in that order.
 	seeds   atomic.Pointer[[]*node]
 	options []connect.ClientOption
-	http    httpClient
+	http    *http.Client
 	// closeIdle closes the idle connections.
 	closeIdle func()
 	token     *apiToken     // nil if there is none

@@ -2,7 +2,6 @@ package rpcclient
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -10,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"connectrpc.com/connect"
 
 	"github.com/keyquorum/keyquorum/internal/certs"
 	"github.com/keyquorum/keyquorum/internal/fault"
@@ -140,8 +141,8 @@ func (e *Error) shuttingDown() bool {
 // mayPass is false for errors that do not end with a restart: those of limits, of wrong certificates, and of an address
 // that belongs to something else.
 func (e *Error) mayPass() bool {
-	return e.Node != "" && !e.rateLimited() && !e.notFromNode() && !errors.Is(e, errOtherCluster) &&
-		!errors.As(e, new(*certs.HandshakeError)) && !errors.As(e, new(*tls.CertificateVerificationError))
+	return e.Node != "" && !e.rateLimited() && !e.notFromNode() &&
+		!errors.As(e, new(*certs.HandshakeError)) && !errors.Is(e, errOtherCluster)
 }
 
 // disconnected reports whether a connection could not be made, or broke.
@@ -152,6 +153,14 @@ func (e *Error) disconnected() bool {
 	case errors.As(e, new(*net.OpError)):
 		return true
 	}
-	return !e.timedOut() && !errors.Is(e, context.Canceled) &&
-		(errors.As(e, new(noResponseError)) || errors.Is(e, io.ErrUnexpectedEOF) || errors.Is(e, errStreamEnded))
+	return !e.timedOut() && !errors.Is(e, context.Canceled) && e.connectionEnded()
+}
+
+// connectionEnds are errors of net/http for a connection that has ended. They have no exported types.
+var connectionEnds = []string{"http: server closed idle connection", "GOAWAY"}
+
+// connectionEnded reports whether the other side closed the connection before a whole response.
+func (e *Error) connectionEnded() bool {
+	return errors.Is(e, io.ErrUnexpectedEOF) || errors.Is(e, errStreamEnded) ||
+		!connect.IsWireError(e) && slices.ContainsFunc(connectionEnds, func(text string) bool { return strings.Contains(e.Message, text) })
 }

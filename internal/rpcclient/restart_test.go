@@ -152,6 +152,19 @@ func TestAnOutageThatEndedUnseenIsForgotten(t *testing.T) {
 	})
 }
 
+// breaker refuses requests while it is open.
+type breaker struct {
+	next http.RoundTripper
+	open atomic.Bool
+}
+
+func (b *breaker) RoundTrip(r *http.Request) (*http.Response, error) {
+	if b.open.Load() {
+		return nil, errors.New("the circuit breaker is open")
+	}
+	return b.next.RoundTrip(r)
+}
+
 func TestNoCallWaitsForWhatIsNoRestart(t *testing.T) {
 	for name, prepare := range map[string]func(*testCluster) *rpcclient.Client{
 		"a wrong address": func(f *testCluster) *rpcclient.Client { f.nodes[0].kill(); return f.client() },
@@ -159,6 +172,13 @@ func TestNoCallWaitsForWhatIsNoRestart(t *testing.T) {
 			c := f.client(rpcclient.InOrder())
 			verify(f.t, c)
 			f.nodes[0].kill()
+			return c
+		},
+		"a wrapper that refuses": func(f *testCluster) *rpcclient.Client {
+			b := new(breaker)
+			c := f.client(rpcclient.WithWrapper(func(next http.RoundTripper) http.RoundTripper { b.next = next; return b }))
+			verify(f.t, c)
+			b.open.Store(true)
 			return c
 		},
 		"overload": func(f *testCluster) *rpcclient.Client {

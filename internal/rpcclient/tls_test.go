@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -375,52 +376,59 @@ func TestOptionsThatContradictTLSAreReported(t *testing.T) {
 	}
 }
 
-// net/http has no exported type for this error, nor for several others of a connection that breaks.
-func TestACallWaitsForANodeThatEndsAfterItsGOAWAY(t *testing.T) {
-	withNodes(t, 1, func(t *testing.T, f *testCluster) {
-		var held atomic.Bool
-		f.intercept = func(_ http.ResponseWriter, r *http.Request) bool {
-			if !strings.HasSuffix(r.URL.Path, "Revoke") || held.Swap(true) {
-				return false
+func TestACallWaitsForANodeThatClosesItsConnection(t *testing.T) {
+	for _, test := range []struct {
+		method       string
+		tls, headers bool // with TLS, a GOAWAY comes first
+		want         error
+	}{
+		{"Revoke", true, false, nil},
+		{"Revoke", true, true, nil},
+		{"Verify", true, true, nil},
+		{"Verify", false, true, nil},
+		{"Rotate", true, true, rpcclient.ErrOutcomeUnknown},
+		{"Rotate", false, true, rpcclient.ErrOutcomeUnknown},
+	} {
+		withNodes(t, 1, func(t *testing.T, f *testCluster) {
+			var hold atomic.Bool
+			f.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+				if !strings.HasSuffix(r.URL.Path, test.method) || !hold.Swap(false) {
+					return false
+				}
+				_, _ = io.Copy(io.Discard, r.Body)
+				if test.headers {
+					w.Header().Set("Content-Type", "application/proto")
+					w.Header().Set("Keyquorum-Request-Id", "r1")
+					_ = http.NewResponseController(w).Flush()
+				}
+				<-r.Context().Done()
+				return true
 			}
-			<-r.Context().Done()
-			return true
-		}
-		ca, n := newCA(t), f.nodes[0]
-		f.secure(ca, certs.Anyone)
-		c := f.own(rpcclient.WithTLS(certFiles(t, nil, ca)))
-		verify(t, c)
-		var all sync.WaitGroup
-		defer all.Wait()
-		all.Go(func() {
-			if err := methods["Revoke"](t.Context(), c); err != nil {
-				t.Error(err)
+			var opts []rpcclient.Option
+			if test.tls {
+				ca := newCA(t)
+				f.secure(ca, certs.Anyone)
+				opts = append(opts, rpcclient.WithTLS(certFiles(t, nil, ca)))
 			}
+			c, n := f.own(opts...), f.nodes[0]
+			verify(t, c)
+			hold.Store(true)
+			var all sync.WaitGroup
+			defer all.Wait()
+			all.Go(func() {
+				if err := methods[test.method](t.Context(), c); !errors.Is(err, test.want) {
+					t.Errorf("%+v: %v", test, err)
+				}
+			})
+			rest(20 * time.Millisecond)
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+			defer cancel()
+			if n.server.Shutdown(ctx) == nil {
+				t.Errorf("%+v: the node has not held the call", test)
+			}
+			_ = n.server.Close()
+			rest(3 * time.Second)
+			n.start()
 		})
-		rest(100 * time.Millisecond)
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		defer cancel()
-		if n.server.Shutdown(ctx) == nil {
-			t.Error("the node has not held the call")
-		}
-		_ = n.server.Close()
-		rest(3 * time.Second)
-		n.start()
-	})
-}
-
-func TestNoCallWaitsForACertificateThatTheSystemDoesNotTrust(t *testing.T) {
-	withNodes(t, 2, func(t *testing.T, f *testCluster) {
-		ca := newCA(t)
-		f.nodes[1].restart(serverTLS(t, certFiles(t, nodeLeaf(t, ca, "n2", 0), ca), certs.Anyone))
-		f.setMembers(f.nodes[0])
-		c, err := rpcclient.New([]string{"http://n1:7400", "https://n2:7400"}, rpcclient.WithDialer(f.net.Dialer("app")))
-		must(t, err)
-		defer c.Close()
-		verify(t, c)
-		f.nodes[0].kill()
-		if took, err := timed(t.Context(), c, "Verify"); took > time.Second || err == nil || !strings.Contains(err.Error(), "x509") {
-			t.Errorf("after %v: %v", took, err)
-		}
-	})
+	}
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/keyquorum/keyquorum/internal/certs"
@@ -67,27 +66,9 @@ func newTransport(dial dialer, source *certs.Source) *transport {
 	return t
 }
 
-// httpClient is an HTTP client that marks the errors of requests without a response.
-type httpClient struct{ *http.Client }
-
-// noResponseError is the error of a request whose connection could not be made, or broke before the response. Most such
-// errors of net/http have no exported type, and connect removes the *url.Error around them.
-type noResponseError struct{ error }
-
-func (e noResponseError) Unwrap() error { return e.error }
-
-// Do implements connect.HTTPClient.
-func (h httpClient) Do(r *http.Request) (*http.Response, error) {
-	res, err := h.Client.Do(r)
-	if failed, ok := errors.AsType[*url.Error](err); ok && !failed.Timeout() {
-		failed.Err = noResponseError{failed.Err}
-	}
-	return res, err
-}
-
 // httpClient returns the HTTP client for requests to the nodes, and a function that closes its idle connections. It follows no redirect:
 // tokens are sent only to the nodes.
-func (c *config) httpClient(source *certs.Source, token *apiToken) (_ httpClient, closeIdle func()) {
+func (c *config) httpClient(source *certs.Source, token *apiToken) (_ *http.Client, closeIdle func()) {
 	t := newTransport(c.dial, source)
 	t.token = token
 	h := &http.Client{
@@ -97,7 +78,7 @@ func (c *config) httpClient(source *certs.Source, token *apiToken) (_ httpClient
 	if c.wrap != nil {
 		h.Transport = c.wrap(t)
 	}
-	return httpClient{h}, t.CloseIdleConnections
+	return h, t.CloseIdleConnections
 }
 
 var errSlowHandshake = errors.New("timeout during the TLS handshake")
