@@ -152,12 +152,7 @@ func (n *Node) startRaft() (err error) {
 // build creates the parts that depend on Raft. Run starts them.
 func (n *Node) build() {
 	n.gate = &admission.Gate{Log: n.raft, State: n.fsm, Disk: n.space, Audit: n.trail, Origin: n.origin()}
-	n.clock = clock.New(clock.Config{
-		Self: n.cfg.ID, Wall: n.cfg.Wall, Mono: n.cfg.Mono, Voters: n.raft.Voters, Measure: n.measureClock, Logger: n.log,
-		Plausible: func(t time.Time) bool { return n.checkFresh() == nil && n.fsm.View().Time().Sub(t) <= fsm.MaxAhead },
-		LogTime:   func() time.Time { return n.fsm.View().Time() },
-		Dated:     func() uint64 { return n.fsm.View().Dated() },
-	})
+	n.buildClock()
 	n.buildFreshness()
 	leader := &rpc.Leader{
 		Self: n.cfg.ID, Current: n.raft.LeaderID, Serving: n.checkServing, Isolated: n.isolated, URL: n.peers.URL,
@@ -212,6 +207,15 @@ func (n *Node) build() {
 	n.Services.Backup = &backups.Service{Node: backupSource{n}, Keyring: n.cfg.Keyring, Logger: n.log}
 	n.Services.Audit, n.Services.Search, n.Services.PeerAudit = audit, audit, audit
 	n.Services.Clock = clock.Service{Self: n.cfg.ID, Wall: n.cfg.Wall, Carried: n.clock.Carried, Heard: n.reach.Heard}
+}
+
+func (n *Node) buildClock() {
+	n.clock = clock.New(clock.Config{
+		Self: n.cfg.ID, Wall: n.cfg.Wall, Mono: n.cfg.Mono, Voters: n.raft.Voters, Measure: n.measureClock, Logger: n.log,
+		Plausible: func(t time.Time) bool { return n.checkFresh() == nil && n.fsm.View().Time().Sub(t) <= fsm.MaxAhead },
+		LogTime:   func() time.Time { return n.fsm.View().Time() },
+		Dated:     func() uint64 { return n.fsm.View().Dated() },
+	})
 }
 
 // buildFreshness makes what shows how old the state is, and when a revocation holds everywhere.

@@ -158,7 +158,7 @@ func (c *Clock) Last() (t time.Time, ever bool) {
 }
 
 // refuted reports whether the log shows that the clocks were wrong when this node last measured them: its time was set back since, or a
-// new entry is dated much earlier. now is the monotonic clock, and after k.until.
+// new entry is dated much earlier. now is the monotonic clock. It must be after k.until.
 func (c *Clock) refuted(k *known, now time.Duration, log logState) bool {
 	newEntry := log.time.After(k.log.time) || log.dated > k.log.dated
 	return log.time.Before(k.log.time) || newEntry && k.base.Add(now).Sub(log.time) > c.cfg.MaxAge && c.cfg.Plausible(log.time)

@@ -242,7 +242,7 @@ func (s *Service) judgeAt(now time.Time, from reading, raw string, q query) (tok
 func (s *Service) now(from reading) (time.Time, error) {
 	last, ever := s.cfg.Last()
 	if !ever {
-		return time.Time{}, fmt.Errorf("%w: this node has not measured a majority of the voters' clocks since it started, or since the log's time was set back; ask another node", fault.ErrTimeUnknown)
+		return time.Time{}, fmt.Errorf("%w: this node has not measured a majority of the voters' clocks since it started, or since the log showed that they were wrong; ask another node", fault.ErrTimeUnknown)
 	}
 	if ahead := from.view.Time().Sub(last); ahead > 0 && (!from.stale || ahead <= fsm.MaxAhead) {
 		return from.view.Time(), nil
