@@ -322,6 +322,7 @@ func TestAFloodOfMadeUpProofsStaysAwayFromTheLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			in(t, func(t *testing.T) {
 				s := newSite(t)
+				s.putNodesApart(screeningDistance)
 				l := newLaptop(t, application(t, s.c, rpcclient.WithStreams())).bind()
 				send := forge(l)
 				time.Sleep(time.Second)

@@ -48,15 +48,25 @@ func newSiteWith(t *testing.T, settings *v1.Settings) *site {
 	s.c.Net.SetWindow(4 << 20) // as TCP does on such links
 	for _, m := range s.c.Members() {
 		s.c.Net.Delay("app", m.Host, 35*time.Millisecond)
-		for _, other := range s.c.Followers() {
-			s.c.Net.Delay(m.Host, other.Host, 35*time.Millisecond)
-		}
 	}
+	s.putNodesApart(35 * time.Millisecond)
 	s.app = newService(t, s.c, "app", func(cfg *client.Config) { cfg.CookieName, cfg.CallStream = "s", client.CallStreamOn })
 	s.ada = s.logIn("ada")
 	time.Sleep(time.Second) // the client finds the leader
 	return s
 }
+
+func (s *site) putNodesApart(delay time.Duration) {
+	for _, m := range s.c.Members() {
+		for _, other := range s.c.Followers() {
+			s.c.Net.Delay(m.Host, other.Host, delay)
+		}
+	}
+}
+
+// screeningDistance is a delay between nodes at which a follower always screens within its second, so that the leader never has to.
+// A token can wait for two rounds, each of up to twelve round trips while the leader is busy.
+const screeningDistance = 15 * time.Millisecond
 
 func (s *site) logIn(user string) *client.Token {
 	token, err := s.app.Issue(s.Context(), user, nil, client.InSession("phone"), client.WithRefresh(0, 0))
@@ -163,6 +173,7 @@ func TestAFloodOfMadeUpTokensStaysAwayFromTheLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			in(t, func(t *testing.T) {
 				s := newSite(t)
+				s.putNodesApart(screeningDistance)
 				earlier := s.served(s.c.Leader())["forwarded"]
 				if wrong := s.flood(request); wrong > 0 {
 					t.Errorf("%d anonymous requests were not simply refused", wrong)
