@@ -156,11 +156,11 @@ func (e *Error) disconnected() bool {
 	return !e.timedOut() && !errors.Is(e, context.Canceled) && e.connectionEnded()
 }
 
-// connectionEnds are errors of net/http for a connection that has ended. They have no exported types.
-var connectionEnds = []string{"http: server closed idle connection", "GOAWAY"}
+// closedTexts identify net/http's errors for a connection that the server has closed. Those have no exported types.
+var closedTexts = []string{"http: server closed idle connection", "GOAWAY"}
 
 // connectionEnded reports whether the other side closed the connection before a whole response.
 func (e *Error) connectionEnded() bool {
 	return errors.Is(e, io.ErrUnexpectedEOF) || errors.Is(e, errStreamEnded) ||
-		!connect.IsWireError(e) && slices.ContainsFunc(connectionEnds, func(text string) bool { return strings.Contains(e.Message, text) })
+		!connect.IsWireError(e) && slices.ContainsFunc(closedTexts, func(text string) bool { return strings.Contains(e.Message, text) })
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/http/httptrace"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -152,17 +153,34 @@ func TestAnOutageThatEndedUnseenIsForgotten(t *testing.T) {
 	})
 }
 
-// breaker refuses requests while it is open.
-type breaker struct {
-	next http.RoundTripper
-	open atomic.Bool
-}
+type roundTrip func(*http.Request) (*http.Response, error)
 
-func (b *breaker) RoundTrip(r *http.Request) (*http.Response, error) {
-	if b.open.Load() {
-		return nil, errors.New("the circuit breaker is open")
-	}
-	return b.next.RoundTrip(r)
+func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// The client knows this error of net/http only by its text, so the test makes net/http produce it.
+func TestACallWaitsForANodeThatClosesAnIdleConnectionAsTheCallTakesIt(t *testing.T) {
+	withNodes(t, 1, func(t *testing.T, f *testCluster) {
+		var armed atomic.Bool
+		stop := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
+			_ = f.nodes[0].server.Close()
+			rest(10 * time.Millisecond)
+			time.AfterFunc(3*time.Second, f.nodes[0].start)
+		}}
+		c := f.client(rpcclient.WithWrapper(func(next http.RoundTripper) http.RoundTripper {
+			return roundTrip(func(r *http.Request) (*http.Response, error) {
+				if strings.HasSuffix(r.URL.Path, "Verify") && armed.Swap(false) {
+					r = r.WithContext(httptrace.WithClientTrace(r.Context(), stop))
+				}
+				return next.RoundTrip(r)
+			})
+		}))
+		verify(t, c)
+		armed.Store(true)
+		if took, err := timed(t.Context(), c, "Verify"); err != nil || took < 3*time.Second {
+			t.Errorf("after %v: %v", took, err)
+		}
+		rest(3 * time.Second) // the node starts, even if the call has failed
+	})
 }
 
 func TestNoCallWaitsForWhatIsNoRestart(t *testing.T) {
@@ -175,10 +193,17 @@ func TestNoCallWaitsForWhatIsNoRestart(t *testing.T) {
 			return c
 		},
 		"a wrapper that refuses": func(f *testCluster) *rpcclient.Client {
-			b := new(breaker)
-			c := f.client(rpcclient.WithWrapper(func(next http.RoundTripper) http.RoundTripper { b.next = next; return b }))
+			var open atomic.Bool
+			c := f.client(rpcclient.WithWrapper(func(next http.RoundTripper) http.RoundTripper {
+				return roundTrip(func(r *http.Request) (*http.Response, error) {
+					if open.Load() {
+						return nil, errors.New("the circuit breaker is open")
+					}
+					return next.RoundTrip(r)
+				})
+			}))
 			verify(f.t, c)
-			b.open.Store(true)
+			open.Store(true)
 			return c
 		},
 		"overload": func(f *testCluster) *rpcclient.Client {
