@@ -46,8 +46,8 @@ type Config struct {
 	Plausible func(t time.Time) bool
 	// LogTime returns the log's time, which moves back only if it is set back; nil for none.
 	LogTime func() time.Time
-	// Dated returns the position of the last entry with a time; nil for none. While the clocks catch up with the log's time, it shows
-	// that entries are dated again.
+	// Dated returns the position of the last entry with a time; nil for none. LogTime alone does not show such an
+	// entry if the log's time is still slightly ahead of the clocks, because it does not move then.
 	Dated func() uint64
 
 	// Interval is the time between two rounds of measurements; DefaultInterval if zero.

@@ -263,7 +263,7 @@ func TestANodeForgetsATimeThatTheLogContradicts(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			clocks.mend()
 			time.Sleep(2 * time.Second)
-			awaitIssue(t, c) // after 50 s, that is fsm.MaxAhead before the log's time moves again
+			awaitIssue(t, c) // with clocks that were 50 s ahead, the log's time now stands still for another fsm.MaxAhead
 			token := c.Leader().MustIssue(t, "bob", 20*time.Second)
 			res, err := alone.Verify(t.Context(), token) // it may refuse to judge
 			if err == nil && !res.GetValid() {
