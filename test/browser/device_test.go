@@ -97,7 +97,8 @@ func (b *binding) has(user string, want ...v1.Session_Binding) {
 	})
 }
 
-// refreshes checks that the browser makes exactly one refresh during an action.
+// refreshes checks that the browser makes exactly one refresh during an action. The action must include what makes the
+// refresh due or possible: any request can set it off, such as a late one for the icon of the previous page.
 func (b *binding) refreshes(action func()) {
 	b.t.Helper()
 	before := b.edge.count("refresh 200")
@@ -109,8 +110,10 @@ func (b *binding) refreshes(action func()) {
 // outlastsExpiry checks that the user stays logged in, by a refresh with a proof.
 func (b *binding) outlastsExpiry(user string) {
 	b.t.Helper()
-	b.expire()
-	b.refreshes(func() { b.gets("/account", http.StatusOK, "Account of "+user) })
+	b.refreshes(func() {
+		b.expire()
+		b.gets("/account", http.StatusOK, "Account of "+user)
+	})
 }
 
 func (b *binding) fiveTabs() {
@@ -121,8 +124,8 @@ func (b *binding) fiveTabs() {
 	for range 5 {
 		tabs = append(tabs, &device{b.open(""), b.edge, b.host})
 	}
-	b.expire()
 	b.refreshes(func() {
+		b.expire()
 		var all sync.WaitGroup
 		for i, d := range tabs { // the browser's cache queues requests for the same URL
 			all.Go(func() {
@@ -147,8 +150,8 @@ func (d *device) follow(page string) {
 
 func (b *binding) link() {
 	b.bind("ada")
-	b.expire()
 	b.refreshes(func() {
+		b.expire()
 		b.follow("/account")
 		b.shows(http.StatusOK, "Account of ada")
 	})
@@ -293,19 +296,21 @@ func (b *binding) killedLeader() {
 
 func (b *binding) outage() {
 	b.bind("ada")
-	b.expire()
 	for _, n := range b.cluster.Nodes {
 		n.Kill()
 	}
+	b.expire()
 	b.gets("/", http.StatusServiceUnavailable, "")
 	if b.edge.count("refresh 503") == 0 || b.edge.count("/ 503 skipped") == 0 {
 		b.t.Error("the browser has not skipped a refresh")
 	}
-	for _, n := range b.cluster.Nodes {
-		n.Launch()
-	}
-	for _, n := range b.cluster.Nodes {
-		n.AwaitReady()
-	}
-	b.refreshes(func() { b.gets("/account", http.StatusOK, "Account of ada") })
+	b.refreshes(func() {
+		for _, n := range b.cluster.Nodes {
+			n.Launch()
+		}
+		for _, n := range b.cluster.Nodes {
+			n.AwaitReady()
+		}
+		b.gets("/account", http.StatusOK, "Account of ada")
+	})
 }
