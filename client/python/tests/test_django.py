@@ -52,6 +52,23 @@ def login_with(request):
     return HttpResponse(status=int(request.GET.get("status", 200)))
 
 
+def in_order(request):
+    user = auth.get_user_model().objects.get(username=request.GET["name"])
+    claims = keyquorum.django.login_claims(user)
+    steps = {
+        "auth.login": lambda: auth.login(request, user),
+        "auth.logout": lambda: auth.logout(request),
+        "pop": lambda: request.session.pop(auth.SESSION_KEY),
+        "user": lambda: str(request.user),
+        "login": lambda: request.keyquorum.login(str(user.pk), claims),
+        "restart_login": lambda: request.keyquorum.restart_login(str(user.pk), claims),
+        "logout": request.keyquorum.logout,
+    }
+    for step in request.GET["steps"].split():
+        steps[step]()
+    return HttpResponse()
+
+
 async def asynchronous(request):
     return JsonResponse({"id": await request.session.aget(auth.SESSION_KEY), "data": await request.session.aload()})
 
@@ -96,7 +113,7 @@ def project(tmp_path_factory):
         path("bouncing/login", LoginView.as_view(redirect_authenticated_user=True)),
         path("recent", recent(hello)), path("recent-async", recent(asynchronous)),
         path("bound", keyquorum.django.bound_session_required(hello)), path("write-first", write_first),
-        re_path("^_keyquorum/.*/$", hello),
+        re_path("^_keyquorum/.*/$", hello), path("in-order", in_order),
         path("maybe", lambda request: HttpResponse(str(request.user) if request.GET else "")),
         path("may", lambda request: JsonResponse({"may": request.user.has_perm("auth.view_group")})),
         path("stream", lambda request: request.keyquorum.require() and StreamingHttpResponse(request.META["chunks"])),
@@ -141,6 +158,21 @@ def test_the_stock_views_log_in_and_out(user):
     assert web.post("/accounts/logout/")["Cache-Control"] == "no-store"
     assert web.cookies[ACCESS].value == web.cookies[REFRESH].value == ""
     assert not logged_in(copy)
+
+
+@pytest.mark.parametrize("steps, stays", [
+    ("login auth.logout", False), ("restart_login auth.logout", False), ("login pop", False),
+    ("auth.logout login auth.logout", False), ("auth.login auth.logout", False), ("auth.login logout", False),
+    ("logout auth.logout", False), ("auth.logout logout", False), ("auth.logout auth.login logout", False),
+    ("auth.logout login", True), ("login auth.logout login", True), ("login user", True),
+    ("auth.logout auth.login", True), ("logout auth.login", True), ("login auth.logout auth.login", True),
+])
+def test_the_last_login_or_logout_of_a_request_counts(user, client, steps, stays):
+    web = login(user)
+    before = clone(web)
+    assert web.get("/in-order", {"name": user.username, "steps": steps}).status_code == 200
+    assert logged_in(web) == stays and not known_to_keyquorum(before, client)
+    assert len(Jar().login(client, str(user.pk)).browser(client).devices()) == 1 + stays
 
 
 def test_a_guarded_page_queries_only_the_user(user):

@@ -151,10 +151,12 @@ class SessionMiddleware(middleware.SessionMiddleware):
 
     def _commit(self, request: HttpRequest, failed: bool) -> None:
         session, browser = request.session, request.keyquorum
-        logged_in = (session.logged_in or session.replaced_hash is not None) and len(session.login) == 3 and not failed
+        already_out = browser._changed is not None and not browser._user_has("id")
+        asked = (session.logged_in or session.replaced_hash is not None) and len(session.login) == 3
+        logged_in = asked and not failed and not (already_out and session.overtaken)
         if logged_in:
             self._log_in(request)
-        elif session.logged_out and browser._changed is None:
+        elif session.logged_out and not (already_out or session.overtaken):
             browser.logout()
         if not failed and (logged_in or session.modified) and not session.is_empty():
             session.bind()

@@ -27,6 +27,12 @@ class Session(SessionBase):
         self._login: dict[str, str] | None = None
         self.logged_in = self.logged_out = self.hidden = False
         self.replaced_hash: str | None = None
+        self._change_at_note = browser._changed
+
+    @property
+    def overtaken(self) -> bool:
+        """Whether request.keyquorum has logged in or out since the last login or logout that is noted here."""
+        return self._browser._changed is not self._change_at_note
 
     @property
     def login(self) -> dict[str, str]:
@@ -53,7 +59,7 @@ class Session(SessionBase):
             super().__setitem__(key, value)
             return
         if key == SESSION_KEY:
-            self.logged_in = True
+            self.logged_in, self._change_at_note = True, self._browser._changed
         elif key == HASH_SESSION_KEY and self.login.get(key) != value:
             self.replaced_hash = self.login.get(key)
         self.login[key] = value
@@ -64,13 +70,15 @@ class Session(SessionBase):
     def pop(self, key: str, *default: object) -> Any:
         if key not in _LOGIN_KEYS:
             return super().pop(key, *default)
-        self.logged_out |= key in self.login
+        if key in self.login:
+            self.logged_out, self._change_at_note = True, self._browser._changed
         return self.login.pop(key, *default)
 
     def clear(self) -> None:
         """Log out, as with Django's own sessions. flush() and aflush() call this."""
         super().clear()
         self._login, self.logged_in, self.logged_out = {}, False, True
+        self._change_at_note = self._browser._changed
 
     def load(self) -> dict[str, Any]:
         """Delete data whose Keyquorum session has ended, or is not this browser's, or that has a login of its own."""
