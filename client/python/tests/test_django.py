@@ -53,19 +53,26 @@ def login_with(request):
 
 
 def in_order(request):
-    user = auth.get_user_model().objects.get(username=request.GET["name"])
-    claims = keyquorum.django.login_claims(user)
+    """Take the steps in the query. Those that end in 2 are for the second user."""
+    def claims():
+        return keyquorum.django.login_claims(user)
+
     steps = {
         "auth.login": lambda: auth.login(request, user),
         "auth.logout": lambda: auth.logout(request),
-        "pop": lambda: request.session.pop(auth.SESSION_KEY),
+        "pop": lambda: request.session.pop(auth.SESSION_KEY, None),
+        "peek": lambda: request.session.get(auth.SESSION_KEY),
         "user": lambda: str(request.user),
+        "password": lambda: user.set_password("new") or user.save(),
+        "read": lambda: request.session.get("cart"),
+        "write": lambda: request.session.update({"cart": "tea"}),
         "login": lambda: request.keyquorum.login(str(user.pk), claims),
         "restart_login": lambda: request.keyquorum.restart_login(str(user.pk), claims),
         "logout": request.keyquorum.logout,
     }
     for step in request.GET["steps"].split():
-        steps[step]()
+        user = auth.get_user_model().objects.get(username=request.GET["name"] + "2" * step.endswith("2"))
+        steps[step.removesuffix("2")]()
     return HttpResponse()
 
 
@@ -166,6 +173,7 @@ def test_the_stock_views_log_in_and_out(user):
     ("logout auth.logout", False), ("auth.logout logout", False), ("auth.logout auth.login logout", False),
     ("auth.logout login", True), ("login auth.logout login", True), ("login user", True),
     ("auth.logout auth.login", True), ("logout auth.login", True), ("login auth.logout auth.login", True),
+    ("auth.logout login pop", False), ("peek password restart_login user", True),
 ])
 def test_the_last_login_or_logout_of_a_request_counts(user, client, steps, stays):
     web = login(user)
@@ -173,6 +181,25 @@ def test_the_last_login_or_logout_of_a_request_counts(user, client, steps, stays
     assert web.get("/in-order", {"name": user.username, "steps": steps}).status_code == 200
     assert logged_in(web) == stays and not known_to_keyquorum(before, client)
     assert len(Jar().login(client, str(user.pk)).browser(client).devices()) == 1 + stays
+
+
+@pytest.mark.parametrize("before, steps, suffix, cart", [
+    ("", "auth.login logout login2", "2", None), ("", "auth.login login2", "2", None),
+    ("", "auth.login write logout", None, None), ("", "login write logout", None, None),
+    ("", "login write pop", None, None), ("", "user login pop", None, None),
+    ("", "write login", "", "tea"), ("", "login logout write", None, "tea"),
+    ("auth.login", "user write logout", None, None),
+    ("auth.login write", "read logout auth.login2", "2", None), ("auth.login write", "write login2", "2", None),
+    ("auth.login write", "user read login2 auth.login2", "2", None),
+    ("auth.login write", "write restart_login", "", "tea"), ("auth.login", "auth.logout write", None, "tea"),
+])
+def test_data_never_passes_from_a_user_to_somebody_else(user, before, steps, suffix, cart):
+    type(user).objects.create_user(user.username + "2", password="old")
+    web = Client()
+    for request in before, steps:
+        assert web.get("/in-order", {"name": user.username, "steps": request}).status_code == 200
+    assert web.get("/maybe?ask").content.decode() == ("AnonymousUser" if suffix is None else user.username + suffix)
+    assert web.get("/cart").json() == {"cart": cart}
 
 
 def test_a_guarded_page_queries_only_the_user(user):

@@ -45,6 +45,7 @@ class Browser:
         self._asked_at: tuple[float, float] | None = None
         self._asked: Connection | None = None  # has a call of authenticate whose answer is still unread
         self._changed: Headers | None = None  # the headers of a login or logout
+        self._before_change: Callable[[str], None] | None = None  # gets the new user's id; "" at a logout
         self._cookies: list[str] = []
         self._refresh_cookies: list[tuple[str, _Deadline]] = []
         if client.echo_proxy_cookies:
@@ -206,6 +207,10 @@ class Browser:
     def _allows_grace(self) -> bool:
         return self._plain_read if self._grace_choice is None else self._grace_choice
 
+    def _known_user(self) -> str:
+        """Return the user's id without a call; "" for a guest, and if nobody has asked yet."""
+        return str(((self._answer or GUEST).get("user") or {}).get("id", ""))
+
     def _user_has(self, flag: str) -> bool:
         return bool(((self._answer or GUEST).get("user") or {}).get(flag))
 
@@ -282,6 +287,8 @@ class Browser:
         raise Unavailable("the claims changed during each attempt to log in: leave times and random values out of them")
 
     def _change(self, answer: JSON, state: JSON) -> None:
+        if self._before_change:
+            self._before_change(state["user"]["id"] if "user" in state else "")
         self._changed = [(name, value) for name, value in answer["headers"]]
         self._answer, self._failure = state, None
         self._present(value for name, value in self._changed if name.lower() == "set-cookie")

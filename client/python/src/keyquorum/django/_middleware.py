@@ -151,12 +151,10 @@ class SessionMiddleware(middleware.SessionMiddleware):
 
     def _commit(self, request: HttpRequest, failed: bool) -> None:
         session, browser = request.session, request.keyquorum
-        already_out = browser._changed is not None and not browser._user_has("id")
-        asked = (session.logged_in or session.replaced_hash is not None) and len(session.login) == 3
-        logged_in = asked and not failed and not (already_out and session.overtaken)
+        logged_in = (session.logged_in or session.replaced_hash is not None) and len(session.login) == 3 and not failed
         if logged_in:
             self._log_in(request)
-        elif session.logged_out and not (already_out or session.overtaken):
+        elif session.logged_out and (browser._changed is None or browser._known_user()):
             browser.logout()
         if not failed and (logged_in or session.modified) and not session.is_empty():
             session.bind()

@@ -27,12 +27,21 @@ class Session(SessionBase):
         self._login: dict[str, str] | None = None
         self.logged_in = self.logged_out = self.hidden = False
         self.replaced_hash: str | None = None
-        self._change_at_note = browser._changed
+        self._holder: str | None = None  # whose data this is after a login or logout; "" for a guest
+        browser._before_change = self._follow
 
-    @property
-    def overtaken(self) -> bool:
-        """Whether request.keyquorum has logged in or out since the last login or logout that is noted here."""
-        return self._browser._changed is not self._change_at_note
+    def _follow(self, user: str) -> None:
+        """Let a login or logout of the Browser replace one that is only noted."""
+        self._pass_to(user)
+        self._login = self.replaced_hash = None
+        self.logged_in = self.logged_out = False
+
+    def _pass_to(self, user: str) -> None:
+        """Drop what this request has loaded or written for another user. load() checks data that is still stored."""
+        holder = self._browser._known_user() if self._holder is None else self._holder
+        if holder not in ("", user) and hasattr(self, "_session_cache"):
+            super().clear()
+        self._holder = user
 
     @property
     def login(self) -> dict[str, str]:
@@ -59,7 +68,8 @@ class Session(SessionBase):
             super().__setitem__(key, value)
             return
         if key == SESSION_KEY:
-            self.logged_in, self._change_at_note = True, self._browser._changed
+            self._pass_to(value)
+            self.logged_in = True
         elif key == HASH_SESSION_KEY and self.login.get(key) != value:
             self.replaced_hash = self.login.get(key)
         self.login[key] = value
@@ -70,15 +80,13 @@ class Session(SessionBase):
     def pop(self, key: str, *default: object) -> Any:
         if key not in _LOGIN_KEYS:
             return super().pop(key, *default)
-        if key in self.login:
-            self.logged_out, self._change_at_note = True, self._browser._changed
+        self.logged_out |= key in self.login
         return self.login.pop(key, *default)
 
     def clear(self) -> None:
         """Log out, as with Django's own sessions. flush() and aflush() call this."""
         super().clear()
-        self._login, self.logged_in, self.logged_out = {}, False, True
-        self._change_at_note = self._browser._changed
+        self._login, self._holder, self.logged_in, self.logged_out = {}, "", False, True
 
     def load(self) -> dict[str, Any]:
         """Delete data whose Keyquorum session has ended, or is not this browser's, or that has a login of its own."""
