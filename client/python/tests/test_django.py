@@ -64,6 +64,7 @@ def in_order(request):
         "peek": lambda: request.session.get(auth.SESSION_KEY),
         "user": lambda: str(request.user),
         "password": lambda: user.set_password("new") or user.save(),
+        "delete": request.session.delete,
         "read": lambda: request.session.get("cart"),
         "write": lambda: request.session.update({"cart": "tea"}),
         "login": lambda: request.keyquorum.login(str(user.pk), claims),
@@ -192,6 +193,8 @@ def test_the_last_login_or_logout_of_a_request_counts(user, client, steps, stays
     ("auth.login write", "read logout auth.login2", "2", None), ("auth.login write", "write login2", "2", None),
     ("auth.login write", "user read login2 auth.login2", "2", None),
     ("auth.login write", "write restart_login", "", "tea"), ("auth.login", "auth.logout write", None, "tea"),
+    ("auth.login write", "read restart_login", "", "tea"), ("auth.login write", "read delete logout", None, None),
+    ("write", "login", "", "tea"),
 ])
 def test_data_never_passes_from_a_user_to_somebody_else(user, before, steps, suffix, cart):
     type(user).objects.create_user(user.username + "2", password="old")
@@ -200,6 +203,20 @@ def test_data_never_passes_from_a_user_to_somebody_else(user, before, steps, suf
         assert web.get("/in-order", {"name": user.username, "steps": request}).status_code == 200
     assert web.get("/maybe?ask").content.decode() == ("AnonymousUser" if suffix is None else user.username + suffix)
     assert web.get("/cart").json() == {"cart": cart}
+
+
+@pytest.mark.parametrize("before, steps", [
+    ("auth.login write", "read logout"), ("auth.login write", "read pop"), ("auth.login write", "read login2"),
+    ("write", "login"), ("write", "user login auth.login"),
+])
+def test_old_cookies_do_not_reach_the_data_after_a_change_of_user(user, before, steps):
+    type(user).objects.create_user(user.username + "2", password="old")
+    web = Client()
+    web.get("/in-order", {"name": user.username, "steps": before})
+    copy = clone(web)
+    web.get("/in-order", {"name": user.username, "steps": steps})
+    web.get("/cart?add=milk")
+    assert copy.get("/cart").json() == {"cart": None} and web.get("/cart").json() == {"cart": "milk"}
 
 
 def test_a_guarded_page_queries_only_the_user(user):

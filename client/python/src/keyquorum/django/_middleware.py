@@ -152,6 +152,8 @@ class SessionMiddleware(middleware.SessionMiddleware):
     def _commit(self, request: HttpRequest, failed: bool) -> None:
         session, browser = request.session, request.keyquorum
         logged_in = (session.logged_in or session.replaced_hash is not None) and len(session.login) == 3 and not failed
+        if not failed and browser._changed is not None and browser._known_user() and session.session_key:
+            session.cycle_key()  # after request.keyquorum.login, as auth.login does
         if logged_in:
             self._log_in(request)
         elif session.logged_out and (browser._changed is None or browser._known_user()):

@@ -41,6 +41,7 @@ class Session(SessionBase):
         holder = self._browser._known_user() if self._holder is None else self._holder
         if holder not in ("", user) and hasattr(self, "_session_cache"):
             super().clear()
+            self._session_key = None  # deleting the stored data here would block an event loop
         self._holder = user
 
     @property
