@@ -61,9 +61,14 @@ def in_order(request):
         "auth.login": lambda: auth.login(request, user),
         "auth.logout": lambda: auth.logout(request),
         "pop": lambda: request.session.pop(auth.SESSION_KEY, None),
+        "set_keys": lambda: [request.session.__setitem__(key, value) for key, value in [
+            (auth.SESSION_KEY, str(user.pk)), (auth.BACKEND_SESSION_KEY, settings.AUTHENTICATION_BACKENDS[0]),
+            (auth.HASH_SESSION_KEY, user.get_session_auth_hash()),
+        ]],
         "peek": lambda: request.session.get(auth.SESSION_KEY),
         "user": lambda: str(request.user),
         "password": lambda: user.set_password("new") or user.save(),
+        "update_hash": lambda: auth.update_session_auth_hash(request, user),
         "delete": request.session.delete,
         "read": lambda: request.session.get("cart"),
         "write": lambda: request.session.update({"cart": "tea"}),
@@ -74,7 +79,7 @@ def in_order(request):
     for step in request.GET["steps"].split():
         user = auth.get_user_model().objects.get(username=request.GET["name"] + "2" * step.endswith("2"))
         steps[step.removesuffix("2")]()
-    return HttpResponse()
+    return HttpResponse(status=int(request.GET.get("status", 200)))
 
 
 async def asynchronous(request):
@@ -194,9 +199,10 @@ def test_the_last_login_or_logout_of_a_request_counts(user, client, steps, stays
     ("auth.login write", "user read login2 auth.login2", "2", None),
     ("auth.login write", "write restart_login", "", "tea"), ("auth.login", "auth.logout write", None, "tea"),
     ("auth.login write", "read restart_login", "", "tea"), ("auth.login write", "read delete logout", None, None),
-    ("write", "login", "", "tea"),
+    ("write", "login", "", "tea"), ("auth.login write", "set_keys2", "2", None),
+    ("auth.login write", "set_keys", "", "tea"),
 ])
-def test_data_never_passes_from_a_user_to_somebody_else(user, before, steps, suffix, cart):
+def test_a_users_data_does_not_pass_to_somebody_else(user, before, steps, suffix, cart):
     type(user).objects.create_user(user.username + "2", password="old")
     web = Client()
     for request in before, steps:
@@ -217,6 +223,35 @@ def test_old_cookies_do_not_reach_the_data_after_a_change_of_user(user, before, 
     web.get("/in-order", {"name": user.username, "steps": steps})
     web.get("/cart?add=milk")
     assert copy.get("/cart").json() == {"cart": None} and web.get("/cart").json() == {"cart": "milk"}
+
+
+@pytest.mark.parametrize("steps, call", [
+    ("logout auth.logout", "logout"), ("auth.login login", "login"), ("user password update_hash login", "login"),
+])
+def test_the_middleware_does_not_repeat_a_login_or_logout(user, monkeypatch, steps, call):
+    web, transport, calls = login(user), keyquorum.django.get_client()._transport, []
+    post = transport.post
+    monkeypatch.setattr(transport, "post", lambda name, *more: calls.append(name) or post(name, *more))
+    web.get("/in-order", {"name": user.username, "steps": steps})
+    assert [name for name in calls if "log" in name] == [call]
+
+
+def test_what_a_login_through_keyquorum_leaves_in_the_session_store(user):
+    type(user).objects.create_user(user.username + "2", password="old")
+    web = Client()
+    web.get("/in-order", {"name": user.username, "steps": "login"})
+    assert settings.SESSION_COOKIE_NAME not in web.cookies
+    web.get("/cart?add=tea")
+    store = web.session
+    web.get("/in-order", {"name": user.username, "steps": "user login2"})
+    assert not store.exists(store.session_key)
+
+
+def test_a_view_that_fails_after_a_login_through_keyquorum_keeps_the_guests_data(user):
+    web = Client()
+    web.get("/cart?add=tea")
+    web.get("/in-order", {"name": user.username, "steps": "login", "status": 500})
+    assert web.get("/cart").json() == {"cart": "tea"}
 
 
 def test_a_guarded_page_queries_only_the_user(user):

@@ -31,7 +31,7 @@ class Session(SessionBase):
         browser._before_change = self._follow
 
     def _follow(self, user: str) -> None:
-        """Let a login or logout of the Browser replace one that is only noted."""
+        """Follow a login or logout through request.keyquorum. It cancels one that the middleware has yet to do."""
         self._pass_to(user)
         self._login = self.replaced_hash = None
         self.logged_in = self.logged_out = False
@@ -69,6 +69,7 @@ class Session(SessionBase):
             super().__setitem__(key, value)
             return
         if key == SESSION_KEY:
+            self._get_session()  # or the middleware would load the previous user's data, and take it for this one's
             self._pass_to(value)
             self.logged_in = True
         elif key == HASH_SESSION_KEY and self.login.get(key) != value:
