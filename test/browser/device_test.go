@@ -97,8 +97,8 @@ func (b *binding) has(user string, want ...v1.Session_Binding) {
 	})
 }
 
-// refreshes checks that the browser makes exactly one refresh during an action. The action must include the expiry of the
-// cookie, or the end of an outage: any request then sets off the refresh, even a late one for the previous page's icon.
+// refreshes checks that the browser makes exactly one refresh during an action. If the cookie expires or an outage ends,
+// that must be part of the action: any request then sets off the refresh, even a late one for the previous page's icon.
 func (b *binding) refreshes(action func()) {
 	b.t.Helper()
 	before := b.edge.count("refresh 200")
