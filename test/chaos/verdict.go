@@ -219,19 +219,34 @@ func auditOf(ctx context.Context, n *node, from audit.Head) (judge.Chain, error)
 	if chain.Head, err = auditHead(ctx, n.api); err != nil {
 		return chain, err
 	}
-	for next := from.Sequence + 1; next <= chain.Head.Sequence; next = from.Sequence + 1 + uint64(len(chain.Records)) {
-		page, err := n.api.AuditList(ctx, &v1.AuditServiceListRequest{From: next, PageSize: int32(min(chain.Head.Sequence-next+1, 1000))})
+	chain.Records, err = readAudit(ctx, from.Sequence+1, chain.Head.Sequence, func(next, count uint64) ([]audit.Entry, error) {
+		page, err := n.api.AuditList(ctx, &v1.AuditServiceListRequest{From: next, PageSize: int32(min(count, 1000))})
 		if err != nil {
-			return chain, err
+			return nil, err
 		}
-		entries, err := rpc.AuditEntries(page.GetRecords())
+		return rpc.AuditEntries(page.GetRecords())
+	})
+	return chain, err
+}
+
+// readAudit reads the records from first to last. It waits for missing ones until the context ends: a node fetches those that
+// it has dropped on a full disk only some seconds after there is space again.
+func readAudit(ctx context.Context, first, last uint64, list func(next, count uint64) ([]audit.Entry, error)) (all []audit.Entry, _ error) {
+	for next := first; next <= last; {
+		page, err := list(next, last-next+1)
 		if err != nil {
-			return chain, err
+			return all, fmt.Errorf("record %d: %w", next, err)
 		}
-		chain.Records = append(chain.Records, entries...)
-		if len(entries) == 0 && pause(ctx, lookEvery) != nil {
-			return chain, errors.New("records are missing at the end")
+		began := next
+		for _, e := range page {
+			if e.Sequence > next {
+				break
+			}
+			all, next = append(all, e), next+1
+		}
+		if next == began && pause(ctx, lookEvery) != nil {
+			return all, fmt.Errorf("record %d stays missing", next)
 		}
 	}
-	return chain, nil
+	return all, nil
 }

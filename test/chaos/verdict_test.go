@@ -1,7 +1,10 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -48,6 +51,34 @@ func TestABrokenAuditChainIsShownByItsRecords(t *testing.T) {
 	found := r.violation(broken[0])
 	if found.Promise != "P8" || len(found.Calls) != 1 || found.Calls[0].Node != "node1" || found.Calls[0].User != "ada" || found.At.Round(time.Second) != time.Second {
 		t.Errorf("%+v", found)
+	}
+}
+
+func TestAGapInTheAuditRecordsMustCloseInTime(t *testing.T) {
+	for lasts, want := range map[time.Duration]string{
+		10 * time.Second:    "[1 2 3 4 5 6] <nil>",
+		2 * recoveredWithin: "[1 2] record 3 stays missing",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), recoveredWithin)
+			defer cancel()
+			filled := time.Now().Add(lasts)
+			records, err := readAudit(ctx, 1, 6, func(next, count uint64) (page []audit.Entry, _ error) {
+				for i := next; uint64(len(page)) < count; i++ {
+					if i < 3 || i > 4 || time.Now().After(filled) {
+						page = append(page, audit.Entry{Record: audit.Record{Sequence: i}})
+					}
+				}
+				return page, nil
+			})
+			var numbers []uint64
+			for _, e := range records {
+				numbers = append(numbers, e.Sequence)
+			}
+			if got := fmt.Sprint(numbers, err); got != want {
+				t.Errorf("a gap of %v: %s, want %s", lasts, got, want)
+			}
+		})
 	}
 }
 
